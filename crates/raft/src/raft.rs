@@ -305,6 +305,12 @@ impl Raft {
         self.raft.replication.commit_notices.observe_clients(Box::new(are_waiting));
     }
 
+    /// Returns the time since the last message of a leader; `None` on the leader, and before the first message.
+    #[must_use]
+    pub fn since_leader_message(&self) -> Option<Duration> {
+        self.raft.elections.since_leader_message().filter(|_| !self.leadership.borrow().leader_is_me)
+    }
+
     /// Subscribes to leadership changes.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {

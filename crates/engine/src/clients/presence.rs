@@ -2,7 +2,8 @@
 //!
 //! A client that has timed out continues on another node, where its abandoned write would replace a newer one. That can
 //! happen only if this node has [stalled](super::stalls) while the others went on. But some clients send a command and
-//! close at once, and expect it to run. The two kinds differ in how long they waited before they closed.
+//! close at once, and expect it to run. The two kinds differ in how long they waited before they closed. Where that
+//! leaves a doubt, the acknowledged write is protected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,12 @@ use tokio::time::Instant;
 
 use super::stalls::Stalls;
 
-/// A client that closes this long after its last request has given up on it. A shorter stall makes no write late.
-pub(crate) const WAIT_MIN: Duration = Duration::from_millis(250);
+/// A client that closes this long after a request has given up on it. A shorter stall makes no write late. This is half
+/// of the shortest timeouts in common use.
+pub(crate) const WAIT_MIN: Duration = Duration::from_millis(25);
+/// A freeze hides how long a client has waited. After one of this length, every client that has left counts as having
+/// waited. Shorter ones, as in the live migration of a virtual machine, must not cost a shell pipe its writes.
+const FREEZE_GRACE: Duration = Duration::from_millis(1_200);
 
 /// What a connection knows about its client.
 #[derive(Debug)]
@@ -30,8 +35,12 @@ struct State {
     last_input: Option<Instant>,
     /// The arrival of the requests that are submitted next, if they have waited for a read index.
     dated_back: Option<Instant>,
-    /// When the client closed its side, or the connection ended.
+    /// The earliest moment at which the client may have closed its side, or the connection ended.
     left: Option<Instant>,
+    /// That was during a freeze of at least [`FREEZE_GRACE`].
+    has_left_unobserved: bool,
+    /// How long its input may have waited behind long reads. As in Redis, that costs a client without replies nothing.
+    behind_reads: Duration,
     /// One of its writes was dropped after it left. The rest of its pipeline must not run without that write.
     has_given_up: bool,
 }
@@ -43,10 +52,10 @@ impl Presence {
 
     /// Dates the requests that are about to be executed.
     pub fn note_requests(&self) {
-        let (arrival, mut state) = (self.stalls.input_arrival(), self.state.lock());
-        state.received = Some(state.left.map_or(arrival, |left| left.min(arrival)));
+        let (age, mut state) = (self.stalls.input_age(), self.state.lock());
+        state.received = Some(state.left.map_or(age.arrival, |left| left.min(age.arrival)));
         if state.left.is_none() {
-            state.last_input = Some(Instant::now());
+            (state.last_input, state.behind_reads) = (Some(Instant::now()), age.behind_reads);
         }
     }
 
@@ -57,8 +66,11 @@ impl Presence {
 
     /// Records that the client has closed its side, or that the connection has ended.
     pub fn note_left(&self) {
-        let arrival = self.stalls.input_arrival();
-        self.state.lock().left.get_or_insert(arrival);
+        let (age, mut state) = (self.stalls.input_age(), self.state.lock());
+        if state.left.is_none() {
+            state.left = Some(age.arrival);
+            state.has_left_unobserved = age.frozen >= FREEZE_GRACE;
+        }
     }
 
     /// Dates the remaining requests from now on.
@@ -90,7 +102,7 @@ impl Presence {
     }
 
     /// Returns whether a write must be dropped because its client has left, and the node has stalled since the write
-    /// was `received`. Unless the client has waited for a reply, the stall must be longer than a failover.
+    /// was `received`. Unless the client may have waited for a reply, the stall must be longer than a failover.
     pub(crate) fn has_given_up(
         &self,
         received: Instant,
@@ -99,8 +111,14 @@ impl Presence {
     ) -> bool {
         let mut state = self.state.lock();
         let Some(left) = state.left else { return false };
-        let has_waited = expects_reply && left - state.last_input.unwrap_or(received) >= WAIT_MIN;
-        state.has_given_up |= self.stalls.since(received) >= if has_waited { WAIT_MIN } else { failover_max };
+        // Later input proves nothing: it may be another request of a shared connection, or `QUIT`.
+        let sent = state.last_input.map_or(received, |last| last.min(received));
+        let stall_max = match (expects_reply, state.has_left_unobserved || left - sent >= WAIT_MIN) {
+            (true, true) => WAIT_MIN,
+            (true, false) => failover_max,
+            (false, _) => failover_max.saturating_add(state.behind_reads),
+        };
+        state.has_given_up |= self.stalls.since(received) >= stall_max;
         state.has_given_up
     }
 

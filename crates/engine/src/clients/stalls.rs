@@ -3,13 +3,14 @@
 //! fsync, is none.
 //!
 //! The batcher records the time without a working link to a leader, and `parts::clients::stalls` all other causes. A freeze of the
-//! process shows as a gap between the calls of [`Stalls::note_running`].
+//! process shows as a gap between the calls of [`Stalls::note_running`]. A long read that occupies the connection threads
+//! freezes only those, and shows in the same way to [`Stalls::watch_connection_threads`].
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// How often a running node calls [`Stalls::note_running`].
@@ -25,13 +26,53 @@ const PERIODS_MAX: usize = 128;
 #[derive(Debug, Default)]
 pub struct Stalls(Mutex<State>);
 
+/// What is known about the age of input that is read now.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct InputAge {
+    /// The last moment at which its socket was known to be empty.
+    pub(crate) arrival: Instant,
+    /// The length of the freeze since then.
+    pub(crate) frozen: Duration,
+    /// The part of that in which only the connection threads were frozen.
+    pub(crate) behind_reads: Duration,
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// Disjoint, and oldest first.
     periods: VecDeque<Range<Instant>>,
+    process: FreezeDetector,
+    connection_threads: FreezeDetector,
+    is_only_voter: bool,
+}
+
+#[derive(Debug, Default)]
+struct FreezeDetector {
     last_seen: Option<Instant>,
     last_freeze: Option<Range<Instant>>,
-    is_only_voter: bool,
+    /// The start of the first freeze since the last tick. Its input may still be unread when the next one ends.
+    frozen_since: Option<Instant>,
+}
+
+impl FreezeDetector {
+    /// Returns the time of the previous tick or freeze.
+    fn tick(&mut self, now: Instant) -> Option<Instant> {
+        self.frozen_since = None;
+        self.last_seen.replace(now)
+    }
+
+    /// Returns the start of a freeze that ends now.
+    fn detect(&mut self, now: Instant) -> Option<Instant> {
+        let seen = self.last_seen.filter(|seen| now - *seen >= FREEZE_MIN)?;
+        let start = *self.frozen_since.get_or_insert(seen);
+        (self.last_seen, self.last_freeze) = (Some(now), Some(start..now));
+        Some(start)
+    }
+
+    /// Returns the freeze whose input is being read, or an empty range at the present.
+    fn backlog(&self, now: Instant) -> Range<Instant> {
+        self.last_freeze.clone().filter(|freeze| now - freeze.end < BACKLOG_DURATION).unwrap_or(now..now)
+    }
 }
 
 impl State {
@@ -44,17 +85,18 @@ impl State {
         }
         self.periods.push_back(start..now);
     }
-
-    /// Records a freeze that has just ended. Any task may be the first to resume.
-    fn detect_freeze(&mut self, now: Instant) {
-        if let Some(start) = self.last_seen.filter(|seen| now - *seen >= FREEZE_MIN) {
-            (self.last_seen, self.last_freeze) = (Some(now), Some(start..now));
-            self.record(start, now);
-        }
-    }
 }
 
 impl Stalls {
+    /// Takes the lock, and records a freeze that has just ended. Any task may be the first to resume.
+    fn lock_after_freeze(&self) -> (MutexGuard<'_, State>, Instant) {
+        let (mut state, now) = (self.0.lock(), Instant::now());
+        for start in [state.process.detect(now), state.connection_threads.detect(now)].into_iter().flatten() {
+            state.record(start, now);
+        }
+        (state, now)
+    }
+
     /// Records a stall from `start` until now.
     pub(crate) fn record(&self, start: Instant) {
         let mut state = self.0.lock();
@@ -63,10 +105,20 @@ impl Stalls {
 
     /// Shows that the process runs. `is_stalled` says whether the time since the last call was a stall all the same.
     pub(crate) fn note_running(&self, is_stalled: bool) {
-        let (mut state, now) = (self.0.lock(), Instant::now());
-        state.detect_freeze(now);
-        if let Some(start) = state.last_seen.replace(now).filter(|_| is_stalled) {
+        let (mut state, now) = self.lock_after_freeze();
+        if let Some(start) = state.process.tick(now).filter(|_| is_stalled) {
             state.record(start, now);
+        }
+    }
+
+    /// Shows that the runtime which polls this future reads the clients' sockets, until the future is dropped.
+    pub async fn watch_connection_threads(&self) {
+        let _guard = scopeguard::guard((), |()| self.0.lock().connection_threads.last_seen = None);
+        loop {
+            self.lock_after_freeze().0.connection_threads.tick(Instant::now());
+            tokio::time::sleep(RUNNING_INTERVAL).await;
+            // The connections that became ready meanwhile run first.
+            tokio::task::yield_now().await;
         }
     }
 
@@ -75,25 +127,22 @@ impl Stalls {
         self.0.lock().is_only_voter = is_only_voter;
     }
 
-    /// Returns the last moment at which a socket that is read now was known to be empty. A running node reads its input
-    /// as it arrives, so that is the present, except right after a freeze.
-    pub(crate) fn input_arrival(&self) -> Instant {
-        let (mut state, now) = (self.0.lock(), Instant::now());
-        state.detect_freeze(now);
-        state
-            .last_freeze
-            .as_ref()
-            .filter(|freeze| now - freeze.end < BACKLOG_DURATION)
-            .map_or(now, |freeze| freeze.start)
+    /// Dates input that is read now. A running node reads its input as it arrives, so it is new, except right after a
+    /// freeze.
+    pub(crate) fn input_age(&self) -> InputAge {
+        let (state, now) = self.lock_after_freeze();
+        let (process, threads) = (state.process.backlog(now), state.connection_threads.backlog(now));
+        let of_process = process.end - process.start;
+        let frozen = of_process.max(threads.end - threads.start);
+        InputAge { arrival: process.start.min(threads.start), frozen, behind_reads: frozen - of_process }
     }
 
     /// Returns for how long the node has been stalled since `start`.
     pub(crate) fn since(&self, start: Instant) -> Duration {
-        let mut state = self.0.lock();
+        let (state, _) = self.lock_after_freeze();
         if state.is_only_voter {
             return Duration::ZERO;
         }
-        state.detect_freeze(Instant::now());
         let later = state.periods.iter().rev().take_while(|period| period.end > start);
         later.map(|period| period.end - period.start.max(start)).sum()
     }
@@ -112,13 +161,13 @@ mod tests {
         let (stalls, start) = (Stalls::default(), Instant::now());
         stalls.note_running(false);
         advance(2 * RUNNING_INTERVAL).await;
-        assert_eq!((stalls.input_arrival(), stalls.since(start)), (Instant::now(), Duration::ZERO));
+        assert_eq!((stalls.input_age().arrival, stalls.since(start)), (Instant::now(), Duration::ZERO));
         advance(FREEZE_MIN).await;
-        assert_eq!((stalls.input_arrival(), stalls.since(start)), (start, start.elapsed()));
+        assert_eq!((stalls.input_age().arrival, stalls.since(start)), (start, start.elapsed()));
         stalls.note_running(false);
-        assert_eq!(stalls.input_arrival(), start);
+        assert_eq!(stalls.input_age().arrival, start);
         advance(BACKLOG_DURATION).await;
-        assert_eq!(stalls.input_arrival(), Instant::now());
+        assert_eq!(stalls.input_age().arrival, Instant::now());
     }
 
     #[tokio::test(start_paused = true)]

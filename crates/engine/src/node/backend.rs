@@ -176,8 +176,11 @@ impl Backend for Node {
             StartWait::Login | StartWait::Long => hold,
         };
         if !remaining.is_zero() {
+            let began = tokio::time::Instant::now();
             // After the timeout, the caller finds that the node is still starting.
             let _ = tokio::time::timeout(remaining, self.inner.lifecycle.wait_for_start()).await;
+            // The periodic check misses the end of the start, which is long enough for a client to give up.
+            self.inner.context.clients.stalls.record(began);
         }
     }
 

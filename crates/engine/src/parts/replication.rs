@@ -78,6 +78,7 @@ impl Replication {
             raft: raft.clone(),
             leader: leader.clone(),
             shared: shared.clone(),
+            heartbeat: self.config.options.heartbeat,
         };
         tasks.critical.spawn("batches", forwarder.run(tasks.stop.clone()));
     }

@@ -23,6 +23,8 @@ use crate::requests::batcher::{Batcher, LeaderLink};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause before resending after a rejection.
 const RESEND_BACKOFF: Duration = Duration::from_millis(5);
+/// The link counts as stalled once the leader has missed this many heartbeats, and for at least two polls.
+const MISSED_HEARTBEATS: u32 = 4;
 
 pub(crate) struct Forwarder {
     pub(crate) peers: Peers,
@@ -30,6 +32,7 @@ pub(crate) struct Forwarder {
     pub(crate) raft: Raft,
     pub(crate) leader: Arc<Leader>,
     pub(crate) shared: Arc<SharedState>,
+    pub(crate) heartbeat: Duration,
 }
 
 impl Forwarder {
@@ -42,8 +45,12 @@ impl Forwarder {
     /// Expires requests and watches the disks, independently of connection attempts.
     async fn poll(&self) {
         let mut metrics = self.raft.metrics_watch();
+        let stall_timeout = self.heartbeat.saturating_mul(MISSED_HEARTBEATS).max(2 * POLL_INTERVAL);
         loop {
             self.batcher.expire(Instant::now());
+            if self.raft.since_leader_message().is_some_and(|since| since >= stall_timeout) {
+                self.batcher.note_link_stalled(Instant::now() - stall_timeout);
+            }
             let is_short = self.check_disk_space();
             let slept = Instant::now();
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -460,6 +460,19 @@ impl Batcher {
         self.flush(&mut inner, now);
     }
 
+    /// Records that nothing has arrived from the leader since `start`. If a client has given up on a write that may still
+    /// be in the link's socket, closes the link, which discards that copy.
+    pub(crate) fn note_link_stalled(&self, start: Instant) {
+        self.late.clients.stalls.record(start);
+        let inner = self.lock();
+        let mut sent = inner.in_flight.iter().take(inner.sent).flat_map(|open| &open.groups);
+        if sent.any(|pending| pending.missing_from.is_none() && self.late.is_abandoned(pending)) {
+            drop(inner);
+            self.connect(None);
+            self.resend();
+        }
+    }
+
     /// Has the forwarder resend all batches in flight, after a rejection, a broken link or a gap in the sequence. Takes
     /// no lock, because a link may call it.
     pub(crate) fn resend(&self) {

@@ -154,6 +154,11 @@ impl Elections {
         self.down_leader.send_if_modified(|down| down.take().is_some());
     }
 
+    /// Returns the time since the last message of any leader.
+    pub(crate) fn since_leader_message(&self) -> Option<Duration> {
+        self.detector.lock().last_message().map(|last| now() - last)
+    }
+
     /// Returns when the failure detector suspects this leader.
     pub(super) fn leader_deadline(&self, leader: Vote) -> Option<std::time::Instant> {
         self.detector.lock().deadline(leader, &self.options)

@@ -60,6 +60,10 @@ impl FailureDetector {
         self.last_heartbeat
     }
 
+    pub(crate) fn last_message(&self) -> Option<Instant> {
+        self.last_message
+    }
+
     /// Returns when this leader is suspected unless it sends more; `None` if the last heartbeat was not its own.
     pub(crate) fn deadline(&self, leader: Vote, options: &RaftOptions) -> Option<Instant> {
         self.leader.filter(|(known, _)| *known == leader)?;

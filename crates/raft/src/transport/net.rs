@@ -100,6 +100,8 @@ impl TcpNet {
         if let Some(from) = from.filter(|from| from.is_ipv4() == addr.is_ipv4()) {
             socket.bind(SocketAddr::new(from, 0))?;
         }
+        // Closing discards the unsent requests. Otherwise the kernel would deliver them when a partition heals.
+        socket2::SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
         let stream = socket.connect(addr).await?;
         Self::prepare(stream, addr)
     }

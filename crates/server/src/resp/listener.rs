@@ -107,6 +107,7 @@ impl Listener {
             loops.spawn("client socket", accept_unix(socket, shared.clone()));
         }
         loops.spawn("messages", deliver_messages(shared.clone()));
+        loops.spawn("connection threads", watch_threads(shared.clone()));
         loops.spawn("client settings", tick(shared));
         running.close();
         connections.close();
@@ -314,6 +315,12 @@ async fn deliver_messages<B: Backend>(shared: Arc<Shared<B>>) {
         () = shared.stop.drain.cancelled() => {}
         () = shared.backend.context().deliver_pushes() => {}
     }
+}
+
+/// Lets the node notice when long reads keep it from reading its sockets.
+async fn watch_threads<B: Backend>(shared: Arc<Shared<B>>) {
+    let watch = shared.backend.context().stalls.watch_connection_threads();
+    shared.stop.drain.run_until_cancelled(watch).await;
 }
 
 /// Refreshes changed settings and samples rates.

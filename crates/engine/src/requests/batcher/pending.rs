@@ -81,17 +81,18 @@ pub(super) struct LateWrites {
 impl LateWrites {
     /// Returns the error reply if it is too late to send the group.
     pub(super) fn check(&self, pending: &PendingGroup, now: Instant) -> Option<&'static str> {
-        let RequestGroup { client, slots, .. } = &pending.group;
-        let expects_reply = slots.iter().filter_map(Slot::style).any(|style| !style.silent);
-        if Mutation::LateWrite.is_on() {
-            None
-        } else if client.as_ref().is_some_and(|client| {
-            client.presence.has_given_up(pending.received, expects_reply, self.failover_max)
-        }) {
-            Some(ABANDONED)
-        } else {
-            (self.age(pending, now) >= self.age_max).then_some(TIMED_OUT)
+        if self.is_abandoned(pending) {
+            return Some(ABANDONED);
         }
+        (self.age(pending, now) >= self.age_max && !Mutation::LateWrite.is_on()).then_some(TIMED_OUT)
+    }
+
+    /// Returns whether the group's client has given up on it.
+    pub(super) fn is_abandoned(&self, pending: &PendingGroup) -> bool {
+        let RequestGroup { client: Some(client), slots, .. } = &pending.group else { return false };
+        let expects_reply = slots.iter().filter_map(Slot::style).any(|style| !style.silent);
+        !Mutation::LateWrite.is_on()
+            && client.presence.has_given_up(pending.received, expects_reply, self.failover_max)
     }
 
     /// Returns the wait of a group that counts towards `hold-max`. All nodes share the time of a long command, so that

@@ -29,6 +29,14 @@ async fn submit(batcher: &Arc<Batcher>, client: &Arc<ConnectedClient>, slots: Ve
     task
 }
 
+fn one_write(is_silent: bool) -> Vec<Slot> {
+    let mut slots = group(1).slots;
+    if let Slot::Write { style, .. } = &mut slots[0] {
+        style.silent = is_silent;
+    }
+    slots
+}
+
 fn deadline_ms(leader: &RecordingLeader, i: usize) -> Option<i64> {
     match EntryData::decode(&leader.sent.lock()[i]) {
         Ok(EntryData::Batch { deadline, .. }) => deadline.map(|deadline| deadline.0),
@@ -69,12 +77,9 @@ async fn a_client_that_expects_no_reply_survives_a_failover_but_no_partition() {
     for (closes_after, is_silent) in [(Duration::ZERO, false), (SECOND / 2, true)] {
         for (outage, requests) in [(SECOND, 1), (3 * SECOND, 0)] {
             let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
-            let (client, mut slots) = (client(&batcher), group(1).slots);
-            if let Slot::Write { style, .. } = &mut slots[0] {
-                style.silent = is_silent;
-            }
+            let client = client(&batcher);
             batcher.connect(None);
-            let _reply = submit(&batcher, &client, slots).await;
+            let _reply = submit(&batcher, &client, one_write(is_silent)).await;
             advance(closes_after).await;
             client.note_input_ended();
             advance(outage).await;
@@ -107,6 +112,7 @@ async fn a_wait_in_the_queue_drops_a_write_only_if_this_node_alone_was_delayed()
 async fn input_from_a_freeze_is_as_old_as_the_freeze() {
     for (freeze, has_left, error) in [
         (SECOND, true, None),
+        (SECOND * 3 / 2, true, Some(ABANDONED)),
         (3 * SECOND, false, None),
         (3 * SECOND, true, Some(ABANDONED)),
         (11 * SECOND, false, Some(TIMED_OUT)),
@@ -170,4 +176,66 @@ async fn each_copy_gets_more_time_until_the_request_is_too_old_to_send() {
     }
     assert_eq!([0, 1, 2, 3].map(|i| deadline_ms(&leader, i)), [Some(1_000), Some(3_000), Some(10_000), None]);
     assert_eq!(leader.requests(3), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_with_a_short_timeout_has_given_up_even_if_it_sends_more_before_it_closes() {
+    for sends_more in [false, true] {
+        let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+        batcher.connect(None);
+        let client = client(&batcher);
+        let _reply = write_as(&batcher, &client).await;
+        advance(SECOND / 25).await;
+        if sends_more {
+            client.presence.note_input();
+        }
+        client.note_input_ended();
+        batcher.connect(Some(Box::new(leader.clone())));
+        assert_eq!(leader.requests(0), 0, "{sends_more}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_link_is_closed_once_and_only_for_an_abandoned_write() {
+    for (has_left, is_silent, is_closed) in [(false, false, false), (true, true, false), (true, false, true)]
+    {
+        let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+        batcher.connect(Some(Box::new(leader.clone())));
+        let (client, start) = (client(&batcher), Instant::now());
+        let _reply = submit(&batcher, &client, one_write(is_silent)).await;
+        advance(SECOND / 2).await;
+        if has_left {
+            client.note_input_ended();
+        }
+        batcher.note_link_stalled(start);
+        assert_eq!(batcher.disconnected(), is_closed, "{has_left}, {is_silent}");
+        batcher.connect(Some(Box::new(leader.clone())));
+        batcher.note_link_stalled(start);
+        assert_eq!((batcher.disconnected(), leader.requests(1)), (false, usize::from(!is_closed)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn input_behind_a_long_read_is_as_old_as_that_read() {
+    for (read, has_left, is_silent, is_sent) in [
+        (SECOND, true, false, true),
+        (5 * SECOND, false, false, true),
+        (5 * SECOND, true, true, true),
+        (5 * SECOND, true, false, false),
+        (11 * SECOND, false, false, false),
+        (11 * SECOND, true, true, false),
+    ] {
+        let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+        let mut watch = std::pin::pin!(batcher.late.clients.stalls.watch_connection_threads());
+        assert!(futures_util::FutureExt::now_or_never(&mut watch).is_none());
+        advance(read).await;
+        let client = client(&batcher);
+        client.presence.note_requests();
+        if has_left {
+            client.note_input_ended();
+        }
+        batcher.connect(Some(Box::new(leader.clone())));
+        let _reply = submit(&batcher, &client, one_write(is_silent)).await;
+        assert_eq!(leader.sequences().len(), usize::from(is_sent), "{read:?}, {has_left}, {is_silent}");
+    }
 }
