@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorate_resp::Value;
 use quorate_testkit::{Client, wait_until};
 
-use crate::{call_ok, error_text, finding_in, start_cluster, wait_for, wait_until_blocked};
+use crate::{call_ok, error_text, finding_in, info_number, start_cluster, wait_for, wait_until_blocked};
 
 /// A starting node holds requests for this long.
 const START_PAUSE_MAX: Duration = Duration::from_secs(3);
@@ -115,4 +115,31 @@ fn a_node_that_restarts_without_a_quorum_is_loading_and_ends_logins_promptly() {
     wait_until("the worker's connection is served", || {
         worker.call(&["LLEN", "jobs"]).unwrap() == Value::Integer(0)
     });
+}
+
+#[test]
+fn connections_that_wait_behind_a_script_take_no_thread_each() {
+    const CONNECTIONS: usize = 100;
+    const ENDLESS: &str = "while true do end";
+    for (eval, request) in [("EVAL_RO", &["EVAL_RO", ENDLESS, "0"][..]), ("EVAL", &["GET", "key"])] {
+        let cluster = start_cluster(1, &["--threads", "2", "--read-mode", "local", "--staleness-max", "10m"]);
+        let mut runaway = cluster.client(0);
+        let tasks = format!("/proc/{}/task", info_number(&mut runaway, "process_id"));
+        let threads = || std::fs::read_dir(&tasks).expect("the node's threads").count();
+        call_ok(&mut runaway, &["CONFIG", "SET", "script-max-steps", "10000000000"]);
+        runaway.send(&[&[eval, ENDLESS, "0"]]).unwrap();
+        wait_for("the script runs", || {
+            finding_in(&cluster.nodes[0].get("/v1/doctor/full").expect("a diagnosis"), "long-command")
+        });
+        let before = threads();
+        let mut clients: Vec<_> = (0..CONNECTIONS).map(|_| cluster.client(0)).collect();
+        clients.iter_mut().for_each(|client| client.send(&[request]).unwrap());
+        // This needs a free connection thread too.
+        let (mut observer, field) = (cluster.client(0), format!(" cmd={} ", request[0].to_lowercase()));
+        wait_until("the node has read the requests", || {
+            observer.text(&["CLIENT", "LIST"]).is_some_and(|list| list.matches(&field).count() >= CONNECTIONS)
+        });
+        let after = threads();
+        assert!(after < before + 20, "behind {eval}: {before} threads, and then {after}");
+    }
 }

@@ -64,6 +64,10 @@ fn execute_again() -> std::io::Error {
     }
 }
 
+/// Threads for files, name lookups and readers behind a long command, besides one script and one reader for each
+/// connection thread. tokio starts a thread whenever the last has not had the CPU yet, by default up to 512.
+const SPARE_THREADS_MAX: usize = 20;
+
 /// Returns the number of connection threads for the `threads` setting; 0 means automatic.
 fn connection_threads(setting: u64) -> usize {
     match usize::try_from(setting) {
@@ -76,8 +80,10 @@ fn connection_threads(setting: u64) -> usize {
 fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result<Ending, Failure> {
     let restore = crate::restore::at_start(&loaded.options)?;
     let options = loaded.options;
+    let threads = connection_threads(options.threads);
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(connection_threads(options.threads))
+        .worker_threads(threads)
+        .max_blocking_threads(threads.saturating_mul(2).saturating_add(SPARE_THREADS_MAX))
         .thread_stack_size(STACK_BYTES)
         .enable_all()
         .build()

@@ -91,7 +91,7 @@ pub struct Command {
     pub route: Route,
     /// Overrides `route` depending on the arguments.
     pub own_route: Option<fn(Args<'_>) -> Option<Route>>,
-    /// Recognises the calls of a write that need not go through the log.
+    /// Recognises the calls of a write that need not go through the log, and the short calls of a read-only script.
     pub no_op: Option<NoOpFn>,
 }
 

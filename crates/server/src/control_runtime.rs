@@ -7,13 +7,20 @@ use std::io;
 
 use tokio::runtime::{Builder, EnterGuard, Runtime};
 
+/// Each of the console's requests can need a thread for some milliseconds. Further ones wait for their turn.
+const BLOCKING_THREADS_MAX: usize = 16;
+
 /// Shuts down without blocking, because it is dropped in async code.
 pub(crate) struct ControlRuntime(Option<Runtime>);
 
 impl ControlRuntime {
     pub(crate) fn start() -> io::Result<ControlRuntime> {
-        let runtime =
-            Builder::new_multi_thread().worker_threads(1).thread_name("quorate-admin").enable_all().build();
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .thread_name("quorate-admin")
+            .enable_all()
+            .build();
         Ok(ControlRuntime(Some(runtime?)))
     }
 

@@ -1,4 +1,4 @@
-//! Trial runs of scripts that may write, to find the calls that [change nothing](crate::no_op).
+//! Trial runs of scripts, to find the short calls that [change nothing](crate::no_op).
 //!
 //! A trial runs on a state that is only read. It is abandoned at anything that a run through the log could do differently:
 //! a real write, an error, a log line, a command that shows the node, much work, and an input that the log would redraw.
@@ -7,28 +7,40 @@
 //! that lead to no write would be kept and the others drawn again, and a write of probability p would happen with p². So
 //! a trial is abandoned as soon as it could act on such a value, whatever it would then do.
 
+use std::sync::Arc;
+
 use quorate_resp::{Reply, Value};
 use quorate_script::{Call, Flag, Flags, Host, Input, Limits, LogLevel};
 
 use super::host::ReadHost;
-use super::{digest, function, function_arguments, keys_and_arguments, limits, run};
+use super::{cache, digest, function, function_arguments, keys_and_arguments, limits, run};
+use crate::state::scripts::Script;
 use crate::{Args, Command, Read, Route, SHORT_WORK_BYTES_MAX, UsedInputs, resolve, work_bytes};
 
-/// A longer script goes through the log, so that a wasted trial is short.
+/// A longer script goes through the log or to another thread, so that a wasted trial is short.
 pub(super) const STEPS_MAX: u64 = 10_000;
 
-/// `EVAL`. A script that is not cached yet changes the cache.
-pub(crate) fn eval(read: &Read<'_>, _: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
-    cached(read, &quorate_script::sha1_hex(&args[1]), args, reply)
+/// `EVAL` and `EVAL_RO`. The former changes the cache if the script is not cached yet.
+pub(crate) fn eval(read: &Read<'_>, command: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
+    let sha = quorate_script::sha1_hex(&args[1]);
+    let script = match read.state.scripts.script(&sha) {
+        None if !command.is_write() => cache::compile(read.state, &sha, &args[1]).ok().map(Arc::new),
+        cached => cached,
+    };
+    script.is_some_and(|script| try_script(read, command, &sha, &script, args, reply))
 }
 
-/// `EVALSHA`
-pub(crate) fn evalsha(read: &Read<'_>, _: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
-    digest(&args[1]).is_ok_and(|sha| cached(read, &sha, args, reply))
+/// `EVALSHA` and `EVALSHA_RO`
+pub(crate) fn evalsha(read: &Read<'_>, command: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
+    let Ok(sha) = digest(&args[1]) else { return false };
+    read.state
+        .scripts
+        .script(&sha)
+        .is_some_and(|script| try_script(read, command, &sha, &script, args, reply))
 }
 
-/// `FCALL`
-pub(crate) fn fcall(read: &Read<'_>, _: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
+/// `FCALL` and `FCALL_RO`
+pub(crate) fn fcall(read: &Read<'_>, command: &Command, args: Args<'_>, reply: &mut Reply) -> bool {
     let (Ok((library, name, flags)), Ok((keys, args))) =
         (function(&read.state.scripts, args), function_arguments(args))
     else {
@@ -36,26 +48,38 @@ pub(crate) fn fcall(read: &Read<'_>, _: &Command, args: Args<'_>, reply: &mut Re
     };
     let call =
         Call { sha: &library.sha, code: &library.library.code, keys, args, limits: limits(read.state) };
-    trial(read, call, Some(&name), Some(flags), reply)
+    trial(read, command, call, Some(&name), Some(flags), reply)
 }
 
-fn cached(read: &Read<'_>, sha: &str, args: Args<'_>, reply: &mut Reply) -> bool {
-    let (Some(script), Ok((keys, args))) = (read.state.scripts.script(sha), keys_and_arguments(args)) else {
+fn try_script(
+    read: &Read<'_>,
+    command: &Command,
+    sha: &str,
+    script: &Script,
+    args: Args<'_>,
+    reply: &mut Reply,
+) -> bool {
+    let Ok((keys, args)) = keys_and_arguments(args) else {
         return false;
     };
     let call = Call { sha, code: &script.code, keys, args, limits: limits(read.state) };
-    trial(read, call, None, script.flags, reply)
+    trial(read, command, call, None, script.flags, reply)
 }
 
 fn trial(
     read: &Read<'_>,
+    command: &Command,
     call: Call<'_>,
     function: Option<&str>,
     flags: Option<Flags>,
     reply: &mut Reply,
 ) -> bool {
-    let limits = Limits { steps_max: call.limits.steps_max.min(STEPS_MAX), ..call.limits };
-    let may_write = !flags.is_some_and(|flags| flags.has(Flag::NoWrites));
+    let may_write = flags.map_or(command.is_write(), |flags| !flags.has(Flag::NoWrites));
+    if may_write && !command.is_write() {
+        return false;
+    }
+    let steps_max = call.limits.steps_max.min(STEPS_MAX);
+    let limits = Limits { steps_max, free_bytes: read.free_bytes(), ..call.limits };
     let used = &UsedInputs::default();
     let read = Read { used: Some(used), ..*read };
     let mut host = TrialHost { read, used, host: ReadHost::for_trial(read, may_write), is_abandoned: false };
@@ -80,6 +104,8 @@ impl TrialHost<'_> {
             Route::Read(_) => {
                 !command.stateless
                     && !command.keys.is_empty()
+                    // After an abandoned trial, it would show the accesses of that trial's later commands.
+                    && !args.is(0, "OBJECT")
                     && work_bytes(self.read.state, self.read.db, command, args) <= SHORT_WORK_BYTES_MAX
             }
             _ => command.no_op.is_some(),

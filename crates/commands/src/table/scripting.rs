@@ -53,6 +53,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Program("script")).with(Work::Values),
         summary: "Runs a read-only Lua script.",
         route: Route::Read(scripting::eval_ro),
+        no_op: Some(scripting::trial::eval),
         ..RUNS_READ_ONLY
     },
     Command {
@@ -69,6 +70,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Program("script")).with(Work::Values),
         summary: "Runs a cached read-only Lua script.",
         route: Route::Read(scripting::evalsha_ro),
+        no_op: Some(scripting::trial::evalsha),
         ..RUNS_READ_ONLY
     },
     Command {
@@ -85,6 +87,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Program("function")).with(Work::Values),
         summary: "Runs a read-only function.",
         route: Route::Read(scripting::fcall_ro),
+        no_op: Some(scripting::trial::fcall),
         ..RUNS_READ_ONLY
     },
     Command {

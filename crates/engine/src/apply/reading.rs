@@ -2,7 +2,7 @@
 //! position in the log. They run only on this node and never change the state.
 
 use quorate_commands::{
-    Args, Command, LocalNode, Read, ReplyTime, SHORT_WORK_BYTES_MAX, State, User, work_bytes,
+    Args, Command, LocalNode, Read, ReplyTime, SHORT_WORK_BYTES_MAX, State, User, try_no_op, work_bytes,
 };
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_mutations::Mutation;
@@ -10,6 +10,7 @@ use quorate_resp::Reply;
 
 use super::memory_gate;
 use crate::clients::call_stats::CallContext;
+use crate::clients::trial_stats::TrialStats;
 use crate::requests::group::Slot;
 use quorate_machine::log::batch::RequestArgs;
 use quorate_machine::state::execution::is_unchanged;
@@ -26,7 +27,7 @@ pub(crate) struct ReadContext<'a> {
     pub(crate) calls: &'a CallContext<'a>,
 }
 
-impl ReadContext<'_> {
+impl<'a> ReadContext<'a> {
     /// Runs a slot and records its statistics.
     pub(crate) fn run_slot(&mut self, slot: &mut Slot, reply: &mut Reply) {
         let start = reply.len();
@@ -56,6 +57,48 @@ impl ReadContext<'_> {
         }
     }
 
+    /// Like [`ReadContext::run_slot`] for a script, if a trial completes it. Otherwise returns false, and has no effect.
+    pub(crate) fn try_script(&mut self, slot: &Slot, reply: &mut Reply) -> bool {
+        let Slot::Read { db, command, request, style, caller } = slot else { return false };
+        let Some(stats) = TrialStats::new(self.calls) else { return false };
+        let read = Read {
+            node: Some(&stats),
+            lookups: Some(stats.lookups()),
+            ..self.next_read(*db, caller.as_deref())
+        };
+        let (args, start): (RequestArgs<'_>, _) = (request.args().collect(), reply.len());
+        let bytes_max = self.calls.context.memory.read_reply_bytes_max(self.state, start);
+        reply.set_protocol(style.protocol);
+        if reply.bounded(bytes_max, |reply| try_no_op(&read, command, Args::new(&args), reply)) != Some(true)
+        {
+            return false;
+        }
+        stats.commit();
+        self.calls.record_call(command, &args, &reply.as_bytes()[start..]);
+        if style.silent {
+            reply.truncate(start);
+        }
+        true
+    }
+
+    /// Returns the inputs of the next read.
+    fn next_read<'r>(&mut self, db: DbIndex, user: Option<&'r User>) -> Read<'r>
+    where
+        'a: 'r,
+    {
+        *self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let now = if Mutation::TimeBackwards.is_on() { self.shown.max(self.now) } else { self.now };
+        Read {
+            reply_time: ReplyTime::new(self.shown, now),
+            seed: *self.seed,
+            node: Some(self.calls as &dyn LocalNode),
+            lookups: Some(&self.calls.context.stats.lookups),
+            user,
+            memory_limit: self.calls.context.memory.limit(),
+            ..Read::new(self.state, db, now)
+        }
+    }
+
     /// Runs a read and records its statistics.
     pub(crate) fn read(
         &mut self,
@@ -79,15 +122,8 @@ impl ReadContext<'_> {
         args: Args<'_>,
         reply: &mut Reply,
     ) {
-        *self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let CallContext { context, .. } = self.calls;
-        let (state, now, seed, start) = (self.state, self.now, *self.seed, reply.len());
-        let now = if Mutation::TimeBackwards.is_on() { self.shown.max(now) } else { now };
-        let (node, lookups) = (Some(self.calls as &dyn LocalNode), Some(&context.stats.lookups));
-        let shown = ReplyTime::new(self.shown, now);
-        let memory_limit = context.memory.limit();
-        let read =
-            Read { reply_time: shown, seed, node, lookups, user, memory_limit, ..Read::new(state, db, now) };
+        let (read, start) = (self.next_read(db, user), reply.len());
+        let (state, context) = (self.state, self.calls.context);
         let may_be_large =
             !command.is_bounded() || state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;
         let may_allocate_much = may_be_large && work_bytes(state, db, command, args) > SHORT_WORK_BYTES_MAX;

@@ -32,6 +32,9 @@ const READ_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How often a blocked reader checks whether it waits for a whole snapshot.
 const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// How many readers wait for a long command on threads of their own. Only these are sure to run before the next one.
+const BLOCKED_READERS_MAX: u32 = 8;
+
 /// A node is busy once it has been applying entries for this long without a break.
 const BUSY_TIMEOUT: Duration = Duration::from_millis(200);
 const TRY_READ_TIMEOUT: Duration = Duration::from_micros(200);
@@ -59,6 +62,9 @@ pub(crate) type EntryObserver = Arc<dyn Fn(LogId, Option<Vec<u64>>) + Send + Syn
 #[derive(Default)]
 pub(crate) struct SharedState {
     replicated: RwLock<Replicated>,
+    /// The readers that wait for the lock on a thread of their own.
+    blocked_readers: AtomicU32,
+    reader_unblocked: Notify,
     pub(crate) applied: watch::Sender<u64>,
     /// The members after the last applied entry.
     members: Mutex<BTreeSet<NodeId>>,
@@ -111,13 +117,32 @@ impl SharedState {
     /// Reads the state, blocking while an entry is applied. For connection tasks. Keep it short, because apply waits.
     pub(crate) fn read<R>(&self, reader: impl FnOnce(&Replicated) -> R) -> R {
         // Health checks and heartbeats share this thread.
-        let replicated =
-            self.lock_unless_held_up().unwrap_or_else(|| run_blocking(|| self.replicated.read()));
+        let replicated = self.lock_unless_held_up().unwrap_or_else(|| self.lock_on_own_thread());
         assert!(
             !self.is_dropped.load(Ordering::Relaxed),
             "nothing is read after a snapshot has failed to load"
         );
         reader(&replicated)
+    }
+
+    fn lock_on_own_thread(&self) -> RwLockReadGuard<'_, Replicated> {
+        self.blocked_readers.fetch_add(1, Ordering::SeqCst);
+        let replicated = run_blocking(|| self.replicated.read());
+        self.blocked_readers.fetch_sub(1, Ordering::SeqCst);
+        self.reader_unblocked.notify_waiters();
+        replicated
+    }
+
+    /// Waits, without a thread, until a [read](SharedState::read) may block one.
+    pub(crate) async fn wait_to_read(&self) {
+        let is_full = || self.blocked_readers.load(Ordering::SeqCst) >= BLOCKED_READERS_MAX;
+        while is_full() {
+            // Boxed, because the future of every read would contain it.
+            let unblocked = Box::pin(self.reader_unblocked.notified());
+            if is_full() {
+                unblocked.await;
+            }
+        }
     }
 
     fn lock_unless_held_up(&self) -> Option<RwLockReadGuard<'_, Replicated>> {

@@ -24,6 +24,7 @@ use super::push_queue::OutputLimits;
 use super::registry::{ClientRegistry, ConnectedClient};
 use super::request_stats::RequestStats;
 use super::saves::SaveStatus;
+use super::script_threads::ScriptThreads;
 use super::slowlog::Slowlog;
 use super::stalls::Stalls;
 use super::stats::Stats;
@@ -84,6 +85,8 @@ pub struct ServerContext {
     pub(crate) requests: RequestStats,
     /// The scripts and other long commands that are running.
     pub(crate) long_commands: LongCommands,
+    /// The limit on long read-only scripts.
+    pub(crate) script_threads: ScriptThreads,
     /// The state of `BGSAVE`.
     pub(crate) saves: SaveStatus,
     /// Key reads to report to the eviction policy.
@@ -177,6 +180,7 @@ impl ServerContext {
             denials: Denials::default(),
             hooks: HostHooks::default(),
             long_commands: LongCommands::default(),
+            script_threads: ScriptThreads::default(),
             slow_threshold_micros: AtomicU64::new(tunables.slow_threshold_micros()),
             tunables: RwLock::new(Arc::new(tunables)),
             version: AtomicU64::new(0),

@@ -70,13 +70,15 @@ impl Backend for Node {
 
     async fn confirm_read(&self, mode: ReadMode) -> Result<Millis, Failure> {
         let replication = self.replication_if_serving()?;
-        match mode {
+        let now = match mode {
             ReadMode::Index => {
                 replication.read_index.wait(false).await.map_err(|failure| replication.with_cause(failure))
             }
             ReadMode::Lease => replication.lease_read_index(None).await,
             ReadMode::Local => replication.confirm_local_read().await,
-        }
+        }?;
+        self.wait_to_read().await;
+        Ok(now)
     }
 
     async fn confirm_reads(&self, mode: ReadMode, reads: &[Slot]) -> Result<Millis, Failure> {
@@ -84,7 +86,9 @@ impl Backend for Node {
             return self.confirm_read(mode).await;
         }
         let replication = self.replication_if_serving()?;
-        replication.lease_read_index(Some(reads)).await
+        let now = replication.lease_read_index(Some(reads)).await?;
+        self.wait_to_read().await;
+        Ok(now)
     }
 
     fn due_by(&self) -> Option<Millis> {
@@ -153,6 +157,10 @@ impl Backend for Node {
 
     fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
         self.inner.shared.read(|replicated| f(&replicated.state))
+    }
+
+    fn wait_to_read(&self) -> impl Future<Output = ()> + Send {
+        self.inner.shared.wait_to_read()
     }
 
     fn try_with_state<R>(&self, f: impl FnOnce(&State) -> R) -> Option<R> {

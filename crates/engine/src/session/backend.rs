@@ -99,6 +99,12 @@ pub trait Backend: Send + Sync + 'static {
     /// Runs a function on the state under the read lock. This delays apply, so keep it short.
     fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R;
 
+    /// Waits while many threads are blocked in [`Backend::with_state`], behind a long command. [`Backend::confirm_read`]
+    /// ends with this wait.
+    fn wait_to_read(&self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
     /// Like [`Backend::with_state`], unless apply holds the lock for long. For callers that can do without the state.
     fn try_with_state<R>(&self, _f: impl FnOnce(&State) -> R) -> Option<R> {
         None

@@ -273,6 +273,9 @@ impl<B: Backend> Session<B> {
                         break self.output.reply.error(&denied.to_string());
                     }
                 };
+                if ended.is_none() {
+                    self.backend.wait_to_read().await;
+                }
                 if self.backend.is_stopping() {
                     return Step::Close;
                 }

@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 use quorate_commands::{
     Args, Command, Error, ImmediateCommand, InMulti, Route, SessionCommand, declares_no_writes,
 };
-use quorate_keyspace::Millis;
 use quorate_resp::{Reply, Request};
 use smallvec::SmallVec;
 
@@ -26,15 +25,11 @@ use super::admit::is_exec;
 use super::backend::Backend;
 use super::blocking::may_block;
 use super::call_meter::timing_waits;
-use super::call_stats::CallContext;
-use super::expiry_check::any_reads_due_key;
 use super::stats::StatsIndex;
 use super::subscribe::replies_by_push;
 use super::unavailable::Failed;
 use super::{COUNTED_CHUNK_BYTES_MIN, Flow, Session};
-use crate::apply::long_commands::run_blocking;
-use crate::apply::reading::ReadContext;
-use crate::requests::group::{RequestGroup, Slot, count_classes, summarize};
+use crate::requests::group::{RequestGroup, Slot, count_classes};
 
 /// The most requests in one group.
 pub const GROUP_REQUESTS_MAX: usize = 1024;
@@ -47,9 +42,6 @@ pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
 
 /// The most reads that join a write's group. Their replies are produced at apply and buffered together.
 pub const GROUP_READS_MAX: usize = 128;
-
-/// How long one connection's reads may hold the state lock before they yield to apply.
-const READ_SLICE_DURATION: Duration = Duration::from_micros(200);
 
 /// The arguments of a request, without allocation in the common case.
 pub(super) type ArgList<'a> = SmallVec<[&'a [u8]; 16]>;
@@ -380,88 +372,6 @@ impl<B: Backend> Session<B> {
         flow
     }
 
-    async fn flush_reads(&mut self) -> Flow {
-        let started = Instant::now();
-        let read_index = match self.pending.resume() {
-            Some(now) => Ok(now),
-            None if self.pending.slots().iter().any(needs_read_index) => {
-                let read_index = self.backend.confirm_reads(self.read_mode, self.pending.slots()).await;
-                if read_index.is_ok()
-                    && self.needs_timestamp(|state, by| any_reads_due_key(self.pending.slots(), state, by))
-                {
-                    self.backend.commit_tick().await;
-                }
-                read_index
-            }
-            None => Ok(Millis(0)),
-        };
-        match read_index {
-            Ok(now) => loop {
-                self.output.renew_allowance(&self.client);
-                let done = if self.may_block_connections() {
-                    run_blocking(|| self.read_slice(now, started))
-                } else {
-                    self.read_slice(now, started)
-                };
-                self.pending.remove_completed(done);
-                if self.pending.is_empty() {
-                    return Flow::Continue;
-                }
-                if self.output.is_full() {
-                    self.pending.defer(now);
-                    return Flow::More;
-                }
-                // Other connections run next, and their allowance depends on these replies being counted.
-                if self.output.reply.len() >= COUNTED_CHUNK_BYTES_MIN {
-                    self.output.finish_chunk(&self.client, self.backend.context());
-                }
-                tokio::task::yield_now().await;
-            },
-            Err(failure) => self.fail_pending(failure),
-        }
-    }
-
-    /// Whether the pending reads hold a script, which must not delay the other connections of this thread. An in-process
-    /// client runs on its caller's thread, which may not be allowed to hand over its tasks.
-    fn may_block_connections(&self) -> bool {
-        !self.login.is_trusted()
-            && self.pending.slots().iter().any(|slot| slot.any_command(|command| command.runs_script))
-    }
-
-    /// Evaluates pending reads until the time slice or the output limit is reached. Returns how many it completed.
-    /// Their latency counts from `since`.
-    fn read_slice(&mut self, now: Millis, since: Instant) -> usize {
-        let mut done = 0;
-        let bytes_max =
-            self.output.allowance_bytes().saturating_sub(self.output_bytes() - self.output.reply.len());
-        let Session { backend, pending, output, seed, client, .. } = self;
-        let (pending, reply) = (pending.slots_mut(), &mut output.reply);
-        let shown = backend.time();
-        let (started, ended) = backend.with_state(|state| {
-            // Created under the lock, so that the wait for it is not execution time.
-            let call = CallContext::new(backend.context(), Some(client.handle()));
-            let started = call.last_end();
-            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
-            while let Some(slot) = pending.get_mut(done) {
-                reading.run_slot(slot, reply);
-                done += 1;
-                if call.last_end() - started > READ_SLICE_DURATION || reply.len() >= bytes_max {
-                    break;
-                }
-            }
-            call.context.refresh(state);
-            (started, call.last_end())
-        });
-        let (context, slots) = (backend.context(), &pending[..done]);
-        context.requests.record(&count_classes(slots), ended - since);
-        if context.is_slow_request(ended - since)
-            && let Some(summary) = summarize(slots)
-        {
-            context.requests.slow_read(client, summary, [since, started, ended]);
-        }
-        done
-    }
-
     async fn flush_group(&mut self) -> Flow {
         let mut arrival = None;
         if self.predicts_no_ops() {
@@ -508,10 +418,4 @@ impl<B: Backend> Session<B> {
         self.backend.refresh_context();
         self.refresh();
     }
-}
-
-/// Returns whether a slot needs a read index. Stateless commands do not.
-pub(super) fn needs_read_index(slot: &Slot) -> bool {
-    let watches = matches!(slot, Slot::Transaction(transaction) if !transaction.watched.is_empty());
-    watches || slot.any_command(|command| !command.stateless)
 }

@@ -46,6 +46,7 @@ mod output;
 mod pending;
 mod psync;
 mod pushes;
+mod reads;
 pub(crate) mod remote_clients;
 mod replica_feed;
 mod replies;

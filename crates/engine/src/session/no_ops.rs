@@ -49,6 +49,18 @@ impl Backoffs {
         let hash = bytes.fold(first, |hash, byte| hash.wrapping_mul(31).wrapping_add(usize::from(*byte)));
         &mut self.0[hash % self.0.len()]
     }
+
+    /// Runs the trial of a read-only script, unless its last ones have failed. Returns whether it has succeeded.
+    pub(super) fn try_read(&mut self, slot: &Slot, trial: impl FnOnce() -> bool) -> bool {
+        let Slot::Read { command, request, .. } = slot else { return false };
+        let backoff = self.of(command, request);
+        if request.frame_bytes() > BYTES_MAX || !backoff.is_due() {
+            return false;
+        }
+        let is_hit = trial();
+        backoff.record(is_hit);
+        is_hit
+    }
 }
 
 impl Backoff {

@@ -44,8 +44,8 @@ impl Pending {
         &self.slots
     }
 
-    pub(super) fn slots_mut(&mut self) -> &mut [Slot] {
-        &mut self.slots
+    pub(super) fn slots_and_backoffs(&mut self) -> (&mut [Slot], &mut Backoffs) {
+        (&mut self.slots, &mut self.backoffs)
     }
 
     #[inline]

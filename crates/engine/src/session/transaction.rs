@@ -22,8 +22,9 @@ use quorate_resp::{Protocol, Reply, Request, parse_i64};
 
 use super::backend::Backend;
 use super::call_stats::CallContext;
-use super::execute::{Step, needs_read_index};
+use super::execute::Step;
 use super::expiry_check::{any_reads_due_key, is_due};
+use super::reads::needs_read_index;
 use super::stats::StatsIndex;
 use super::unavailable::Failed;
 use super::{Flow, Session, replies};

@@ -48,6 +48,12 @@ thread_local! {
 pub struct Interpreter(Option<Box<Pool>>);
 
 impl Interpreter {
+    /// Creates states for read-only scripts. They share their memory limit with the threads' own.
+    #[must_use]
+    pub fn for_reads() -> Interpreter {
+        Interpreter(Some(Box::new(Pool::new(Owner::Thread))))
+    }
+
     /// Runs `work`, whose scripts use these states instead of the thread's.
     pub fn lend<R>(&mut self, work: impl FnOnce() -> R) -> R {
         let lent = self.0.take().unwrap_or_else(|| Box::new(Pool::new(Owner::Task)));

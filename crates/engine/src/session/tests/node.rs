@@ -398,3 +398,31 @@ async fn memory_and_latency_commands_reply_without_findings() {
     assert!(conn.text("MEMORY STATS").await.contains("keys.count"));
     assert!(conn.text("MEMORY DOCTOR").await.starts_with("Sam"));
 }
+
+#[tokio::test]
+async fn a_read_only_script_counts_once_whether_or_not_its_trial_completes() {
+    for rest in ["", "for i = 1, 100000 do end", "math.random()", "redis.pcall('LPOP', 'none')"] {
+        let mut conn = TestClient::new();
+        conn.run("SET a x\nCONFIG RESETSTAT").await;
+        let code = format!("local a = redis.call('GET', 'a') redis.call('GET', 'b') {rest} return a");
+        assert_eq!(conn.send([Request::from_args(["EVAL_RO", &code, "0"])].into()).await, "$1|x|");
+        let info = conn.text("INFO all").await;
+        for line in
+            ["cmdstat_get:calls=2,", "cmdstat_eval_ro:calls=1,", "keyspace_hits:1\n", "keyspace_misses:1\n"]
+        {
+            assert!(info.contains(line), "{rest}: no {line} in {info}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_long_read_only_scripts_wait_for_a_script_thread() {
+    let mut conn = TestClient::new();
+    let node = conn.backend();
+    let _permit = node.context().script_threads.acquire().await;
+    for (code, expected) in [("return 1", Some(":1|")), ("for i = 1, 100000 do end return 1", None)] {
+        let reply = conn.send([Request::from_args(["EVAL_RO", code, "0"])].into());
+        let reply = tokio::time::timeout(std::time::Duration::from_secs(1), reply).await;
+        assert_eq!(reply.ok().as_deref(), expected, "{code}");
+    }
+}

@@ -1,0 +1,114 @@
+//! Evaluates a connection's pending reads on its own task, after their read index.
+//!
+//! A script gets a trial on the connection's thread. If that does not complete it, it waits for one of the
+//! [script threads](crate::clients::script_threads).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_keyspace::Millis;
+
+use super::backend::Backend;
+use super::call_stats::CallContext;
+use super::expiry_check::any_reads_due_key;
+use super::{COUNTED_CHUNK_BYTES_MIN, Flow, Session};
+use crate::apply::long_commands::run_blocking;
+use crate::apply::reading::ReadContext;
+use crate::requests::group::{Slot, count_classes, summarize};
+
+/// How long one connection's reads may hold the state lock before they yield to apply.
+const READ_SLICE_DURATION: Duration = Duration::from_micros(200);
+
+impl<B: Backend> Session<B> {
+    pub(super) async fn flush_reads(&mut self) -> Flow {
+        let started = Instant::now();
+        let read_index = match self.pending.resume() {
+            Some(now) => Ok(now),
+            None if self.pending.slots().iter().any(needs_read_index) => {
+                let read_index = self.backend.confirm_reads(self.read_mode, self.pending.slots()).await;
+                if read_index.is_ok()
+                    && self.needs_timestamp(|state, by| any_reads_due_key(self.pending.slots(), state, by))
+                {
+                    self.backend.commit_tick().await;
+                }
+                read_index
+            }
+            None => Ok(Millis(0)),
+        };
+        match read_index {
+            Ok(now) => loop {
+                self.backend.wait_to_read().await;
+                // An in-process client runs on its caller's thread, which may not be allowed to hand over its tasks.
+                let done = match self.read_slice(now, started, self.login.is_trusted()) {
+                    0 => Box::pin(self.read_slice_on_script_thread(now, started)).await,
+                    done => done,
+                };
+                self.pending.remove_completed(done);
+                if self.pending.is_empty() {
+                    return Flow::Continue;
+                }
+                if self.output.is_full() {
+                    self.pending.defer(now);
+                    return Flow::More;
+                }
+                // Other connections run next, and their allowance depends on these replies being counted.
+                if self.output.reply.len() >= COUNTED_CHUNK_BYTES_MIN {
+                    self.output.finish_chunk(&self.client, self.backend.context());
+                }
+                tokio::task::yield_now().await;
+            },
+            Err(failure) => self.fail_pending(failure),
+        }
+    }
+
+    async fn read_slice_on_script_thread(&mut self, now: Millis, since: Instant) -> usize {
+        let backend = Arc::clone(&self.backend);
+        let permit = backend.context().script_threads.acquire().await;
+        run_blocking(|| permit.run(|| self.read_slice(now, since, true)))
+    }
+
+    /// Evaluates pending reads until the time slice or the output limit is reached. Returns how many it completed.
+    /// Their latency counts from `since`. Unless it `may_block`, it stops before a script that may be long.
+    fn read_slice(&mut self, now: Millis, since: Instant, may_block: bool) -> usize {
+        self.output.renew_allowance(&self.client);
+        let mut done = 0;
+        let bytes_max =
+            self.output.allowance_bytes().saturating_sub(self.output_bytes() - self.output.reply.len());
+        let Session { backend, pending, output, seed, client, .. } = self;
+        let ((pending, backoffs), reply) = (pending.slots_and_backoffs(), &mut output.reply);
+        let shown = backend.time();
+        let (started, ended) = backend.with_state(|state| {
+            // Created under the lock, so that the wait for it is not execution time.
+            let call = CallContext::new(backend.context(), Some(client.handle()));
+            let started = call.last_end();
+            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
+            while let Some(slot) = pending.get_mut(done) {
+                if may_block || !slot.any_command(|command| command.runs_script) {
+                    reading.run_slot(slot, reply);
+                } else if !backoffs.try_read(slot, || reading.try_script(slot, reply)) {
+                    break;
+                }
+                done += 1;
+                if call.last_end() - started > READ_SLICE_DURATION || reply.len() >= bytes_max {
+                    break;
+                }
+            }
+            call.context.refresh(state);
+            (started, call.last_end())
+        });
+        let (context, slots) = (backend.context(), &pending[..done]);
+        context.requests.record(&count_classes(slots), ended - since);
+        if context.is_slow_request(ended - since)
+            && let Some(summary) = summarize(slots)
+        {
+            context.requests.slow_read(client, summary, [since, started, ended]);
+        }
+        done
+    }
+}
+
+/// Returns whether a slot needs a read index. Stateless commands do not.
+pub(super) fn needs_read_index(slot: &Slot) -> bool {
+    let watches = matches!(slot, Slot::Transaction(transaction) if !transaction.watched.is_empty());
+    watches || slot.any_command(|command| !command.stateless)
+}
