@@ -4,10 +4,12 @@
 
 use bytes::Bytes;
 use quorate_commands::{AclDenied, Args, Category, Command, DenialReason, Error};
+use quorate_resp::Request;
 
 use super::Session;
 use super::acl_log::Context;
 use super::backend::Backend;
+use super::execute::ArgList;
 
 const PASSWORD_BITS_MAX: i64 = 4096;
 /// The default count of `ACL LOG`.
@@ -20,6 +22,14 @@ impl<B: Backend> Session<B> {
         let context = if self.multi.is_open() { Context::Multi } else { Context::Toplevel };
         self.record_denial(context, self.login.user().name(), denied, command, args);
         Err(Error::text(format!("NOPERM {}", denied.message(self.login.user(), command, args, false))))
+    }
+
+    /// Returns whether the connection's user may run a request, without recording a denial.
+    pub(super) fn is_permitted(&self, command: &Command, request: &Request) -> bool {
+        !self.login.is_restricted() || {
+            let args: ArgList<'_> = request.args().collect();
+            self.login.user().check(command, Args::new(&args)).is_ok()
+        }
     }
 
     /// Checks a queued command again at `EXEC`.

@@ -270,7 +270,9 @@ impl<B: Backend> Session<B> {
     fn must_wait_for_pending(&self, route: Route) -> bool {
         match route {
             Route::Session(SessionCommand::Exec) => {
-                (self.multi.needs_session() || self.login.is_restricted()) && !self.pending.is_empty()
+                let is_denied =
+                    || self.multi.queued().any(|(command, request)| !self.is_permitted(command, request));
+                !self.pending.is_empty() && (self.multi.needs_session() || is_denied())
                     || self.multi.has(Command::is_write) && self.pending.has_only_reads()
             }
             // Reads before the first write need not go through the log.

@@ -149,11 +149,11 @@ impl<B: Backend> Session<B> {
         let is_subscription =
             |command: &Command| matches!(command.route, Route::Session(kind) if replies_by_push(kind));
         let len = self.subscriptions.len() + args.len();
-        !self.login.is_restricted()
-            && self.backend.admission() == Admission::Open
+        self.backend.admission() == Admission::Open
             && len <= SUBSCRIPTIONS_MAX
             && args.iter().all(|name| name.len() <= SUBSCRIPTION_BYTES_MAX)
-            && quorate_commands::resolve(Args::new(&args)).is_ok_and(is_subscription)
+            && quorate_commands::resolve(Args::new(&args))
+                .is_ok_and(|command| is_subscription(command) && self.is_permitted(command, request))
     }
 
     /// Subscribes or unsubscribes. The confirmations are pushed once the change, and any that join it, are logged.

@@ -258,3 +258,24 @@ async fn a_dropped_session_leaves_no_trace() {
     drop(session);
     assert_eq!(node.context().clients.len(), 0);
 }
+
+#[tokio::test]
+async fn permissions_end_a_group_only_at_a_denial() {
+    let subscribed = |channel: &str, count: u32| format!("*3|$9|subscribe|$2|{channel}|:{count}|");
+    let denied = "-NOPERM No permissions to access a channel|";
+    for (pipeline, groups, expected) in [
+        ("MULTI\nSET a 1\nEXEC\n".repeat(3), 1, "+OK|+QUEUED|*1|+OK|".repeat(3)),
+        ("SUBSCRIBE a1\nSUBSCRIBE a2".into(), 1, subscribed("a1", 1) + &subscribed("a2", 2)),
+        (
+            "SUBSCRIBE a1\nSUBSCRIBE b\nSUBSCRIBE a2".into(),
+            2,
+            subscribed("a1", 1) + denied + &subscribed("a2", 2),
+        ),
+    ] {
+        let mut conn = TestClient::new();
+        assert_eq!(conn.run("ACL SETUSER app on >p ~a* &a* +@all -@dangerous\nAUTH app p").await, "+OK|+OK|");
+        let before = conn.backend().rounds().1;
+        assert_eq!(conn.run(&pipeline).await, expected);
+        assert_eq!(conn.backend().rounds().1 - before, groups, "{pipeline}");
+    }
+}
