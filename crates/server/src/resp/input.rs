@@ -57,10 +57,15 @@ impl Input {
         is_frugal: bool,
     ) -> Poll<io::Result<usize>> {
         let read = if self.is_released() || is_frugal && self.needs_growth() {
-            ready!(self.poll_read_through_stack(reader, context, is_frugal))?
+            ready!(self.poll_read_through_stack(reader, context, is_frugal))
         } else {
             let bytes_max = if is_frugal { FRUGAL_READ_BYTES_MAX } else { usize::MAX };
-            ready!(pin!(reader.read_buf(&mut self.for_read().limit(bytes_max))).poll(context))?
+            ready!(pin!(reader.read_buf(&mut self.for_read().limit(bytes_max))).poll(context))
+        };
+        let read = match read {
+            // A TLS client has closed without `close_notify`. That can truncate only a request, which then does not run.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+            read => read?,
         };
         self.received = self.received.saturating_add(read);
         self.allocated = self.allocated.max(self.bytes.capacity());

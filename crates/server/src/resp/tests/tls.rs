@@ -125,3 +125,18 @@ async fn a_stalled_handshake_does_not_delay_shutdown() {
     secure.served.stop().await;
     assert!(matches!(within(silent.read(&mut [0; 8])).await, Ok(0) | Err(_)));
 }
+
+#[tokio::test]
+async fn a_close_without_close_notify_ends_the_input_after_the_complete_requests() {
+    const WRITES: usize = 5_000;
+    let root = tempfile::tempdir().expect("a directory");
+    let secure = serve(root.path(), &Authority::new("ours")).await;
+    let mut stream = secure.connect("localhost").await;
+    let requests = format!("CLIENT REPLY OFF\r\n{}INCR n", "INCR n\r\n".repeat(WRITES));
+    exchange(&mut stream, requests.as_bytes(), b"").await;
+    stream.get_mut().0.shutdown().await.expect("the socket is open");
+    assert_eq!(within(stream.read(&mut [0; 8])).await.expect("a graceful close"), 0);
+    let expected = format!(":{}\r\n", WRITES + 1);
+    exchange(&mut secure.connect("localhost").await, b"INCR n\r\n", expected.as_bytes()).await;
+    secure.served.stop().await;
+}
