@@ -155,3 +155,25 @@ impl Listener for TcpPort {
         self.0.local_addr()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn closing_an_outgoing_connection_discards_what_has_not_arrived() {
+        let mut port = TcpNet.bind(([127, 0, 0, 1], 0).into(), false).await.unwrap();
+        let mut outgoing = TcpNet.connect(None, port.local_addr().unwrap().to_string()).await.unwrap();
+        let mut incoming = port.accept().await.unwrap();
+        let (chunk, mut sent, mut received) = (vec![0; 1 << 20], 0, Vec::new());
+        while let Some(written) = outgoing.writer.write(&chunk).now_or_never() {
+            sent += written.unwrap();
+        }
+        drop(outgoing);
+        let end = incoming.reader.read_to_end(&mut received).await;
+        assert!(received.len() < sent, "{} of {sent} bytes, and then {end:?}", received.len());
+    }
+}
