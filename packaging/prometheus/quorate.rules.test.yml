@@ -733,3 +733,42 @@ tests:
           - { labels: '{alertname="QuorateScrapeFailing",severity="warning",cluster_id="b",node_id="1"}', value: 1 }
           - { labels: '{alertname="QuorateScrapeFailing",severity="critical",cluster_id="b"}', value: 1 }
           - { labels: '{alertname="QuorateScrapeFailing",severity="warning"}', value: 1 }
+
+  - name: a node that dies while it restarts keeps its IDs, and is reported once
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'up{job="q",instance="a1"}', values: 1x40 }
+      - { series: 'quorate_peer_up{job="q",instance="a1",peer="2"}', values: 1x3 0x36 }
+      - { series: 'quorate_node_info{job="q",instance="a2",cluster_id="a",node_id="2"}', values: 1x3 stale }
+      - { series: 'quorate_ready{job="q",instance="a2"}', values: 1x3 stale 0 0 stale }
+      - { series: 'up{job="q",instance="a2"}', values: 1x3 0 1 1 0x33 }
+      - { series: 'quorate_node_info{job="q",instance="b1",cluster_id="b",node_id="1"}', values: 1x3 stale }
+      - { series: 'quorate_ready{job="q",instance="b1"}', values: 1x3 0 0 stale }
+      - { series: 'up{job="q",instance="b1"}', values: 1x5 0x34 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="QuorateNodeUnreachable",severity="warning",cluster_id="a",node_id="2"}', value: 1 }
+          - { labels: '{alertname="QuorateScrapeFailing",severity="warning",cluster_id="b",node_id="1"}', value: 1 }
+          - { labels: '{alertname="QuorateScrapeFailing",severity="critical",cluster_id="b"}', value: 1 }
+
+  - name: a target keeps its IDs through a long start, until it reports others or is removed
+    interval: 15s
+    input_series:
+      - { series: 'quorate_node_info{job="q",instance="a1",cluster_id="a",node_id="1"}', values: 1x3 stale }
+      - { series: 'quorate_node_info{job="q",instance="a1",cluster_id="b",node_id="2"}', values: _x32 1x3 stale }
+      - { series: 'quorate_ready{job="q",instance="a1"}', values: 1x3 0x27 1x3 stale }
+      - { series: 'quorate_draining{job="q",instance="a1"}', values: 0x35 stale }
+      - { series: 'up{job="q",instance="a1"}', values: 1x35 stale }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="QuorateNodeNotReady",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
+      - expr: quorate:node:info
+        eval_time: 8m
+        exp_samples:
+          - { labels: 'quorate:node:info{job="q",instance="a1",cluster_id="b",node_id="2"}', value: 1 }
+      - { expr: "quorate:node:info", eval_time: 9m, exp_samples: [] }

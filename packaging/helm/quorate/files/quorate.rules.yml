@@ -8,12 +8,12 @@ groups:
   - name: quorate
     interval: 5s
     rules:
-      # The IDs of each target. A starting node has none yet. A target that cannot be scraped keeps its last IDs.
+      # The IDs of each target. It keeps its last IDs while it cannot be scraped, and while it starts and reports none.
       - record: quorate:node:info
         expr: |
           topk by (job, instance) (1, group by (job, instance, cluster_id, node_id) (quorate_node_info))
+          or on (job, instance) (quorate:node:info and on (job, instance) (up == 0 or quorate_ready))
           or on (job, instance) group by (job, instance) (quorate_ready)
-          or on (job, instance) (quorate:node:info and on (job, instance) up == 0)
 
       # Voters that a cluster can reach beyond half of all voters, in the best view of any node. Positive: a quorum.
       - record: quorate:cluster:quorum_margin
