@@ -4,7 +4,7 @@ import dataclasses
 import json
 
 from plan import ROOT, Plan
-from sources import RECORD, Sources
+from sources import RECORD, Sources, tolerated
 
 PASSED, FAILED, NOT_RUN, INCOMPLETE = "passed", "failed", "not run", "incomplete"
 # The states of a check that has no result for the current sources.
@@ -28,6 +28,8 @@ class Entry:
     # What could not run, and why.
     not_run: list[str]
     hash: str = ""
+    # The hash without the files that `[kept]` in sources.toml allows to change.
+    core_hash: str = ""
     # Earlier failures with the same hash, so that repeating a check does not hide that it is flaky.
     failures: list[dict[str, object]] = dataclasses.field(default_factory=list)
 
@@ -38,22 +40,35 @@ class Record:
     def __init__(self, plan: Plan, sources: Sources) -> None:
         self.file = ROOT / RECORD
         self.hashes = {name: sources.hash(check, plan.commands(check)) for name, check in plan.checks.items()}
+        self.core_hashes = {
+            name: sources.hash(check, plan.commands(check), tolerated(check)) for name, check in plan.checks.items()
+        }
         stored = json.loads(self.file.read_text()) if self.file.exists() else {}
         self.entries = {name: Entry(**entry) for name, entry in stored.items()}
 
     def state(self, name: str) -> str:
-        """The check's result for the current sources, or MISSING or OUTDATED."""
+        """The check's result for the current sources, its kept result, or MISSING or OUTDATED."""
         if name not in self.entries:
             return MISSING
-        return self.entries[name].result if self.entries[name].hash == self.hashes[name] else OUTDATED
+        return self.entries[name].result if self.is_exact(name) or self.is_kept(name) else OUTDATED
+
+    def is_exact(self, name: str) -> bool:
+        """Whether the check has a result for exactly the current sources."""
+        return name in self.entries and self.entries[name].hash == self.hashes[name]
+
+    def is_kept(self, name: str) -> bool:
+        """Whether a result for earlier sources still counts. Only a pass does, since any change may fix a failure."""
+        if name not in self.entries or self.is_exact(name):
+            return False
+        return self.entries[name].result == PASSED and self.entries[name].core_hash == self.core_hashes[name]
 
     def add(self, name: str, entry: Entry) -> None:
         """Replaces a check's result, and writes the file atomically."""
-        if self.state(name) not in (MISSING, OUTDATED):
+        if self.is_exact(name):
             last = self.entries[name]
             failure = {"date": last.date, "command": last.command, "summary": last.summary}
             entry.failures = last.failures + ([failure] if last.result == FAILED else [])
-        entry.hash = self.hashes[name]
+        entry.hash, entry.core_hash = self.hashes[name], self.core_hashes[name]
         self.entries[name] = entry
         stored = {name: dataclasses.asdict(self.entries[name]) for name in self.hashes if name in self.entries}
         new = self.file.with_suffix(".new")

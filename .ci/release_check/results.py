@@ -1,6 +1,7 @@
 """Writes docs/results.md from the record and `results.template.md`, and copies its summary to the README.
 
-Invariant: only results for the current sources appear. A step that has none is named.
+Invariant: only results for the current sources appear, and kept ones, which the overview lists with their commit.
+A step that has neither is named.
 
 Between double braces, the template has one of these:
 
@@ -33,6 +34,10 @@ HEADLINES = {
 
 STALE = (MISSING, OUTDATED)
 NO_RESULT = "no current result"
+KEPT = (
+    "These results are from an earlier commit of this release. The binary has changed since, "
+    "but not its crates `raft`, `storage`, `machine` and `engine`:"
+)
 
 
 class NoResult(Exception):
@@ -45,6 +50,7 @@ class Results:
     def __init__(self, plan: Plan, record: Record) -> None:
         self.states = {name: record.state(name) for name in plan.checks}
         self.entries = {name: record.entries[name] for name, state in self.states.items() if state not in STALE}
+        self.kept = {name: entry.commit for name, entry in self.entries.items() if record.is_kept(name)}
         machines = dict.fromkeys(entry.machine for entry in self.entries.values())
         self.machines = {machine: number for number, machine in enumerate(machines, 1)}
 
@@ -83,7 +89,10 @@ class Results:
         text = (
             f"Of {len(self.states)} checks: {', '.join(f'{count} {state}' for state, count in counts.most_common())}."
         )
-        return text + "\n" + "".join(f"\n- Machine {number}: {machine}" for machine, number in self.machines.items())
+        text += "\n" + "".join(f"\n- Machine {number}: {machine}" for machine, number in self.machines.items())
+        if self.kept:
+            text += f"\n\n{KEPT}\n" + "".join(f"\n- {name}, at `{commit[:8]}`" for name, commit in self.kept.items())
+        return text
 
     def not_run(self) -> str:
         lines = [f"- {line} (“{name}”)" for name, entry in self.entries.items() for line in entry.not_run]

@@ -2,11 +2,13 @@
 
 import functools
 import hashlib
+import itertools
 import re
 import subprocess
 import tomllib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
+from manifests import linked_crates, parser_crate
 from plan import ROOT, Step
 
 RECORD, PAGE, README = ".ci/record.json", "docs/results.md", "README.md"
@@ -15,6 +17,8 @@ OUTPUTS = (RECORD, PAGE, "docs/failover.svg")
 # The same holds for this part of the README.
 SUMMARY = re.compile(r"(?<=<!-- generated: summary -->\n).*?(?=<!-- end: summary -->)", re.DOTALL)
 RULES = tomllib.loads((ROOT / ".ci/sources.toml").read_text())
+
+Patterns = tuple[str, ...]
 
 
 class Sources:
@@ -25,13 +29,13 @@ class Sources:
         entries = (entry.split("\t", 1) for entry in paths("ls-tree", "-r", self.commit))
         self.objects = {path: mode_and_id for mode_and_id, path in entries}
         self.objects[README] = readme_digest(git("show", f"{self.commit}:{README}"))
-        self.digests: dict[str | None, str] = {}
+        self.digests: dict[tuple[Patterns, Patterns], str] = {}
 
-    def hash(self, step: Step, commands: list[str]) -> str:
-        """Identifies the step's files and these commands."""
-        key = rule(step)
+    def hash(self, step: Step, commands: list[str], without: Patterns = ()) -> str:
+        """Identifies these commands and the step's files, apart from those that `without` selects."""
+        key = (rule(step), without)
         if key not in self.digests:
-            files = filter(selector(key), self.objects)
+            files = itertools.filterfalse(selector(without), filter(selector(rule(step)), self.objects))
             self.digests[key] = digest([f"{self.objects[path]} {path}" for path in files])
         return digest([self.digests[key], *commands])
 
@@ -46,23 +50,33 @@ class Sources:
         return set(paths("ls-files", "--others", "--exclude-standard", "--exclude=__pycache__")) - set(OUTPUTS)
 
 
-def rule(step: Step) -> str | None:
-    """The key of `[commands]` that applies to a step."""
+def rule(step: Step) -> Patterns:
+    """The patterns of a step's files. Without a key in `[commands]`, they select all files."""
     line = " ".join(step.arguments)
-    return next((key for key in RULES["commands"] if key in line), None)
+    patterns = next((patterns for key, patterns in RULES["commands"].items() if key in line), ["*"])
+    if fuzzer := re.search(r"fuzz/run (\S+) \d", line):
+        return tuple(pattern.replace("{parser}", parser_crate(fuzzer[1])) for pattern in patterns)
+    return tuple(patterns)
+
+
+def tolerated(step: Step) -> Patterns:
+    """The patterns of the files that may change while a step keeps its passed result."""
+    return next((tuple(patterns) for key, patterns in RULES["kept"].items() if step.name.startswith(key)), ())
 
 
 @functools.cache
-def selector(key: str | None) -> Callable[[str], bool]:
-    """Returns a test for the files of a rule. Without a rule, it accepts all files."""
-    selects = compile_patterns(RULES["commands"][key] if key else ["*"])
+def selector(patterns: Patterns) -> Callable[[str], bool]:
+    selects = compile_patterns(patterns)
     return lambda path: path not in OUTPUTS and selects(path)
 
 
-def compile_patterns(patterns: list[str]) -> Callable[[str], bool]:
+def compile_patterns(patterns: Sequence[str]) -> Callable[[str], bool]:
     def matcher(pattern: str) -> Callable[[str], object]:
         if pattern.startswith("@"):
             return compile_patterns(RULES["sets"][pattern[1:]])
+        kind, _, crate = pattern.partition(":")
+        if kind in ("links", "test-links"):
+            return compile_patterns([*linked_crates(crate, for_tests=kind == "test-links"), "!@unlinked", "@build"])
         end = "" if pattern.endswith("/") else "(/|$)"
         return re.compile(re.escape(pattern).replace(r"\*\*/", "(.+/)?").replace(r"\*", "[^/]*") + end).match
 

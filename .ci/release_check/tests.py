@@ -9,11 +9,13 @@ import subprocess
 import sys
 import tempfile
 import time
+import tomllib
 import unittest
 
-from plan import ROOT
+from manifests import linked_crates, manifest, parser_crate
+from plan import ROOT, Plan
 from results import readme_with_summary
-from sources import PAGE, README, RECORD, RULES, compile_patterns
+from sources import PAGE, README, RECORD, RULES, compile_patterns, rule, selector, tolerated
 
 HEAD = """#!/usr/bin/env bash
 set -euo pipefail
@@ -39,6 +41,11 @@ check faults 600 tests/chaos/hour faults
 """
 ALL = ["format", "build", "suite", "faults"]
 TEMPLATE = ".ci/release_check/results.template.md"
+MANIFESTS = {
+    str(file.relative_to(ROOT)): file.read_text()
+    for directory in (".", "benches", "fuzz", "crates/*")
+    for file in ROOT.glob(f"{directory}/Cargo.toml")
+}
 
 
 def with_summary(summary: str) -> str:
@@ -51,8 +58,9 @@ class Repository(unittest.TestCase):
         shutil.copytree(ROOT / ".ci", self.root / ".ci", ignore=shutil.ignore_patterns("record.json", "__pycache__"))
         self.write({"target/ran": "", ".gitignore": "/target\n", "fake": FAKE, "tests/chaos/hour": FAKE})
         self.write({README: with_summary(""), TEMPLATE: with_summary("{{ overview }}")})
+        self.write(MANIFESTS)
         self.git("init")
-        self.commit({".ci/run": HEAD + STEPS, "crates/a/src/lib.rs": "", "docs/page.md": ""})
+        self.commit({".ci/run": HEAD + STEPS, "crates/engine/src/lib.rs": "", "docs/page.md": ""})
 
     def write(self, files: dict[str, str]) -> None:
         for name, text in files.items():
@@ -122,15 +130,29 @@ class Release(Repository):
 
     def test_a_change_outdates_only_the_steps_that_depend_on_it(self) -> None:
         self.release(0, ALL)
-        self.commit({"docs/page.md": "new", "crates/a/tests/a.rs": "", "tests/chaos/run": ""})
+        self.commit({"docs/page.md": "new", "crates/engine/tests/a.rs": "", "tests/chaos/run": ""})
         self.release(0, ["format", "build", "suite"])
         for change in (
-            {"docs/runbook.md": "compiled in"},
-            {"crates/a/src/lib.rs": "new"},
+            {"packaging/hsts/hsts.conf": "compiled in"},
+            {"crates/engine/src/lib.rs": "new"},
             {".ci/run": HEAD + STEPS.replace("./fake build", "./fake build --release")},
         ):
             self.commit(change)
             self.release(75, ["build", "faults"], "--only", "faults")
+
+    def test_a_new_dependency_becomes_a_source(self) -> None:
+        file = "crates/resp/Cargo.toml"
+        for table, ran in (
+            ("dev-dependencies", []),
+            ("build-dependencies", ["build", "faults"]),
+            ("target.'cfg(unix)'.dependencies", ["build", "faults"]),
+        ):
+            self.commit({file: f'[{table}]\nnew.path = "../new"\n', "crates/new/Cargo.toml": ""})
+            self.release(75, ["build", "faults"], "--only", "faults")
+            self.commit({"crates/new/src/lib.rs": table})
+            self.release(75, ran, "--only", "faults")
+        self.commit({file: '[dependencies]\ngone.path = "../gone"\n'})
+        self.assertIn("'crates/gone' has no Cargo.toml", self.release(1, []))
 
     def test_a_failure_stays_in_the_record(self) -> None:
         self.write({"target/suite.sh": "exit 3", "target/retry.sh": "exit 4"})
@@ -175,8 +197,8 @@ class Release(Repository):
         self.release(75, ALL)
         self.assertEqual(list(self.record()), ["format", "faults"])
         self.assertIn("docs/page.md", self.release(2, []))
-        self.commit({"crates/a/src/lib.rs": "new"})
-        self.write({"target/build.sh": "echo edited >crates/a/src/lib.rs"})
+        self.commit({"crates/engine/src/lib.rs": "new"})
+        self.write({"target/build.sh": "echo edited >crates/engine/src/lib.rs"})
         self.release(75, ["format", "build"])
 
     def test_what_cannot_run_fails_a_release_but_not_the_gate(self) -> None:
@@ -193,6 +215,51 @@ class Release(Repository):
         self.release(0, ["build", "suite", "faults"], "--again")
 
 
+class KeptResults(Repository):
+    HOUR = "an hour of faults"
+    SERVER = "crates/server/src/lib.rs"
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.commit({".ci/run": HEAD + f"check gate 60 ./fake gate\ncheck '{self.HOUR}' 60 tests/chaos/hour hour"})
+
+    def test_a_fix_in_the_server_keeps_a_result_and_the_page_names_its_commit(self) -> None:
+        self.release(0, ["gate", "hour"])
+        commit = self.git("rev-parse", "HEAD")[:8]
+        for fix in ("first", "second"):
+            self.commit({self.SERVER: fix})
+            self.assertIn(f"kept from {commit}", self.release(0, ["gate"]))
+            self.assertIn(f"`engine`:\n\n- {self.HOUR}, at `{commit}`\n", (self.root / PAGE).read_text())
+        self.release(0, [], "--again")
+        self.release(0, [], "--only", "hour")
+        self.assertNotIn("kept", self.release(0, ["hour"], "--only", "hour", "--again"))
+        self.assertNotIn("earlier commit", (self.root / PAGE).read_text())
+
+    def test_the_core_the_step_itself_and_a_new_version_outdate_it(self) -> None:
+        self.release(0, ["gate", "hour"])
+        version = manifest(".")["workspace"]["package"]["version"]
+        for change in (
+            {"crates/engine/src/lib.rs": "new"},
+            {"tests/chaos/hour": FAKE + "\n"},
+            {".ci/run": (self.root / ".ci/run").read_text() + " --flag"},
+            {"Cargo.toml": MANIFESTS["Cargo.toml"].replace(f'"{version}"', '"99.0.0"')},
+        ):
+            self.commit(change)
+            self.release(0, ["gate", "hour"])
+
+    def test_only_a_pass_is_kept(self) -> None:
+        for script, status in (("exit 1", 1), ("exit 77", 77), ("echo 'NOT RUN: a part'", 77), ("", 0)):
+            self.commit({self.SERVER: script, "target/hour.sh": script})
+            self.release(status, ["gate", "hour"])
+
+    def test_a_result_without_a_core_hash_is_not_kept(self) -> None:
+        self.release(0, ["gate", "hour"])
+        record = self.record()
+        del record[self.HOUR]["core_hash"]
+        self.commit({RECORD: json.dumps(record), self.SERVER: "fix"})
+        self.release(0, ["gate", "hour"])
+
+
 class Pages(Repository):
     def setUp(self) -> None:
         super().setUp()
@@ -205,7 +272,7 @@ class Pages(Repository):
         self.release(0, ALL)
         cited = with_summary(f"`tests/chaos/hour faults` at `{self.git('rev-parse', 'HEAD')[:8]}`:\n\nfaults")
         self.assertEqual(self.pages(), [cited, cited])
-        self.commit({"crates/a/src/lib.rs": "new"})
+        self.commit({"crates/engine/src/lib.rs": "new"})
         withdrawn = with_summary("*No current result: faults.*")
         self.release(75, [], minutes=0)
         self.assertEqual(self.pages(), [withdrawn, withdrawn])
@@ -273,6 +340,71 @@ class RealSteps(Repository):
         self.assertEqual(sum(name.startswith("guided fuzzing: ") for name in names), parsers)
 
 
+class RealChanges(unittest.TestCase):
+    """Which of the real steps an edit outdates, after all have passed."""
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.checks = Plan().checks
+
+    def outdated(self, path: str) -> set[str]:
+        """Leaves out the steps that depend on every file."""
+        self.assertTrue((ROOT / path).is_file(), path)
+        steps = (step for step in self.checks.values() if rule(step) != ("*",))
+        return {step.name for step in steps if selector(rule(step))(path) and not selector(tolerated(step))(path)}
+
+    def named(self, *prefixes: str) -> set[str]:
+        for prefix in prefixes:
+            self.assertTrue(any(name.startswith(prefix) for name in self.checks), prefix)
+        return {name for name in self.checks if name.startswith(prefixes)}
+
+    def test_crates_for_tests_outdate_the_steps_that_link_them(self) -> None:
+        self.assertEqual(self.outdated("crates/testkit/src/lib.rs"), self.named("simulation: "))
+        self.assertLessEqual(self.named("random commands"), self.outdated("crates/conformance/src/lib.rs"))
+        self.assertLessEqual(self.named("guided fuzzing"), self.outdated("crates/fuzzing/src/lib.rs"))
+
+    def test_embedded_pages_outdate_the_steps_that_show_or_ship_them(self) -> None:
+        steps = self.named("web console", "monitoring: faults")
+        steps |= {name for name, step in self.checks.items() if rule(step) == ("@shipped",)}
+        self.assertLessEqual(self.named("packages", "commands in the manual"), steps)
+        self.assertEqual(self.outdated("crates/server/src/admin/console/index.html"), steps)
+        self.assertEqual(self.outdated("docs/runbook.md"), steps | self.named("alert rules"))
+
+    def test_a_step_depends_on_the_target_of_a_symbolic_link(self) -> None:
+        link = "packaging/prometheus/quorate.rules.yml"
+        self.assertLessEqual(self.outdated(link), self.outdated(str((ROOT / link).resolve().relative_to(ROOT))))
+
+    def test_a_fuzzer_depends_on_the_crates_of_its_parser(self) -> None:
+        fuzzers = self.named("guided fuzzing: ")
+        self.assertEqual(self.outdated("crates/server/src/lib.rs") & fuzzers, self.named("guided fuzzing: server-"))
+        self.assertEqual(self.outdated("crates/resp/src/fuzzing.rs") & fuzzers, self.named("guided fuzzing: resp-"))
+        self.assertLessEqual(self.named("guided fuzzing: script-"), self.outdated("crates/lua/lua-5.1.5.patch"))
+
+    def test_a_fuzzer_depends_on_the_test_that_writes_its_examples(self) -> None:
+        for name in self.named("guided fuzzing: "):
+            parser, selects = name.split()[-1], selector(rule(self.checks[name]))
+            files = ROOT.glob(f"{parser_crate(parser)}/src/**/*.rs")
+            tests = [str(file.relative_to(ROOT)) for file in files if f'"{parser}"' in file.read_text()]
+            self.assertEqual(set(map(selects, tests)), {True}, parser)
+
+    def test_the_server_outdates_the_suites_and_the_core_also_the_long_runs(self) -> None:
+        suites = self.named("comparison with", "Redis' test suite", "admin API", "simulation: ", "a benchmark for")
+        compiled = self.named("benchmark: memory per key", "benchmark: runaway scripts")
+        hours, benchmarks = self.named("an hour of faults"), self.named("benchmark: ") - compiled
+        long_runs = hours | benchmarks | compiled
+        self.assertEqual(self.outdated("crates/server/src/lib.rs") & (suites | long_runs), suites)
+        for crate in ("raft", "storage", "machine", "engine"):
+            self.assertLessEqual(suites | hours | benchmarks, self.outdated(f"crates/{crate}/src/lib.rs"))
+        for crate, expected in (("history", hours), ("load", benchmarks), ("keyspace", compiled)):
+            self.assertEqual(self.outdated(f"crates/{crate}/src/lib.rs") & long_runs, expected)
+
+    def test_every_key_applies_to_a_step(self) -> None:
+        lines = [" ".join(step.arguments) for step in self.checks.values()]
+        used = {next((key for key in RULES["commands"] if key in line), None) for line in lines}
+        self.assertEqual(RULES["commands"].keys() - used, set())
+        self.assertEqual([key for key in RULES["kept"] if not self.named(key)], [])
+
+
 class RealSources(unittest.TestCase):
     def test_the_readme_has_the_figures_of_the_results_page(self) -> None:
         readme, page = ((ROOT / name).read_text() for name in (README, PAGE))
@@ -282,10 +414,16 @@ class RealSources(unittest.TestCase):
 
     def test_every_pattern_matches_a_file(self) -> None:
         patterns = {pattern for table in RULES.values() for patterns in table.values() for pattern in patterns}
-        self.assertEqual([p for p in patterns if p[0] != "@" and not any(ROOT.glob(p.removeprefix("!")))], [])
+        globs = {re.sub("^!|^(test-)?links:", "", pattern).replace("{parser}", "crates/*") for pattern in patterns}
+        self.assertEqual([glob for glob in globs if glob[0] != "@" and not any(ROOT.glob(glob))], [])
 
-    def test_the_binary_depends_on_every_file_that_is_compiled_into_it(self) -> None:
-        is_source = compile_patterns(["@binary"])
+    def test_the_linked_crates_are_those_that_cargo_resolves(self) -> None:
+        locked = tomllib.loads((ROOT / "fuzz/Cargo.lock").read_text())["package"]
+        linked = {manifest(crate)["package"]["name"] for crate in linked_crates("fuzz", for_tests=False)}
+        self.assertEqual(linked, {package["name"] for package in locked if "source" not in package})
+
+    def test_every_file_that_is_compiled_in_belongs_to_the_binary_or_its_pages(self) -> None:
+        is_source = compile_patterns(["@binary", "@pages"])
         included = set()
         for file in ROOT.glob("crates/*/src/**/*.rs"):
             for path in re.findall(r'(?:include(?:_str|_bytes)?!\(\s*|#\[path = )"([^"]+)"', file.read_text()):
@@ -296,7 +434,8 @@ class RealSources(unittest.TestCase):
 
     def test_the_binary_depends_on_every_module_that_is_not_for_tests(self) -> None:
         is_source = compile_patterns(["@binary"])
-        files = {str(file.relative_to(ROOT)): file for file in ROOT.glob("crates/*/src/**/*.rs")}
+        crates = linked_crates("crates/cli", for_tests=False)
+        files = {str(file.relative_to(ROOT)): file for crate in crates for file in ROOT.glob(f"{crate}/src/**/*.rs")}
         left_out = {path for path in files if not is_source(path)}
         self.assertLessEqual({"crates/archive/src/tests/mod.rs", "crates/keyspace/src/db/journal/tests.rs"}, left_out)
         self.assertEqual([path for path in left_out if not re.search(r"/(tests|fuzzing)(/|\.rs$)", path)], [])
