@@ -1,5 +1,6 @@
-"""etcd and an API server on loopback, without controllers. Its processes end with the caller's PID namespace."""
+"""etcd and an API server on loopback, and an optional controller. They end with the caller's PID namespace."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -9,6 +10,7 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
+from collections.abc import Iterator
 from typing import Any
 
 URL = "https://127.0.0.1:6443"
@@ -66,3 +68,14 @@ class ApiServer:
         for process in self.processes:
             process.kill()
             process.wait()
+
+
+@contextlib.contextmanager
+def stateful_set_controller() -> Iterator[None]:
+    flags = ["--controllers=statefulset", "--leader-elect=false", "--secure-port=0"]
+    command = ["kube-controller-manager", f"--kubeconfig={os.environ['KUBECONFIG']}", *flags]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield
+        finally:
+            process.kill()

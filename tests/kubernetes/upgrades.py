@@ -1,27 +1,33 @@
 """Tests of the templates that read the running release. Start them with tests/kubernetes/upgrades.
 
-No controller runs, so the tests write the StatefulSet's status. Helm has only the rights that chart 0.3.0 needs.
+No kubelet runs. Most tests write the StatefulSet's status; the others run its controller, and write the pods' status.
+Unless a test says otherwise, Helm has only the rights that chart 0.3.0 needs.
 """
 
 import base64
 import json
 import os
 import pathlib
+import re
 import shlex
 import shutil
 import subprocess
 import tempfile
 import time
 import unittest
+from collections.abc import Callable
+from typing import Any
 from unittest import mock
 
-from api_server import START_TIMEOUT, ApiServer
+from api_server import START_TIMEOUT, ApiServer, stateful_set_controller
 from previous import ROOT, previous_chart
 
 CHART = ROOT / "packaging/helm/quorate"
 LARGER = "resources.limits.memory=2Gi"
 AT_RISK = "WARNING: This upgrade can lose the quorum"
 REPLACES = "Kubernetes replaces pods from the highest ordinal down"
+UNKNOWN = "this upgrade can lose the quorum"
+GET_PODS = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}
 KINDS = ["secrets", "configmaps", "services", "statefulsets", "poddisruptionbudgets", "networkpolicies"]
 RULES = [
     {"apiGroups": ["*"], "resources": KINDS, "verbs": ["get", "create", "patch", "delete"]},
@@ -46,6 +52,14 @@ class Upgrades(unittest.TestCase):
         self.namespace = self._testMethodName.replace("_", "-")
         self.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": self.namespace}})
         self.log_in("pipeline", RULES)
+        # The controller of a later test would create their pods.
+        self.addCleanup(self.call, "DELETE", "statefulsets")
+
+    def wait_until(self, what: str, condition: Callable[[], object]) -> None:
+        deadline = time.monotonic() + START_TIMEOUT
+        while not condition():
+            self.assertLess(time.monotonic(), deadline, f"timed out waiting until {what}")
+            time.sleep(0.1)
 
     def log_in(self, user: str, rules: list[dict[str, list[str]]]) -> None:
         """Makes Helm act as a new user with these rights."""
@@ -57,10 +71,7 @@ class Upgrades(unittest.TestCase):
         request = {"namespace": self.namespace, "verb": "get", "resource": "services"}
         review = {"spec": {"user": user, "resourceAttributes": request}}
         reviews = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
-        deadline = time.monotonic() + START_TIMEOUT
-        while not self.api.call("POST", reviews, review)["status"]["allowed"]:
-            self.assertLess(time.monotonic(), deadline, "the role does not take effect")
-            time.sleep(0.1)
+        self.wait_until("the role takes effect", lambda: self.api.call("POST", reviews, review)["status"]["allowed"])
 
     def call(self, method, path, body=None):
         group = "apis/apps" if path.startswith("statefulsets") else "api"
@@ -79,6 +90,14 @@ class Upgrades(unittest.TestCase):
         """The notes of an upgrade that is accepted."""
         return self.upgrade(values, "--dry-run=server").split("\nNOTES:\n")[1]
 
+    def override(self, values: str) -> str:
+        """Expects that the upgrade stops because Helm cannot read the pods. Adds the value that the error names."""
+        error = self.upgrade(values, fails=True)
+        self.assertIn(UNKNOWN, error)
+        self.assertNotIn("lookup", error)
+        (override,) = re.findall(r"allowQuorumLossInRevision=\d+", error)
+        return f"{values},{override}"
+
     def create_pods(self, name="quorate"):
         spec = self.call("GET", f"statefulsets/{name}")["spec"]
         for ordinal in range(spec["replicas"]):
@@ -89,6 +108,31 @@ class Upgrades(unittest.TestCase):
         pods = self.call("GET", "statefulsets/quorate")["spec"]["replicas"]
         status = {"replicas": pods, "readyReplicas": ready, "updatedReplicas": pods - outdated}
         self.call("PATCH", "statefulsets/quorate/status", {"status": status})
+
+    def install_with_controller(self, replicas: int) -> None:
+        self.enterContext(stateful_set_controller())
+        self.helm("install", "quorate", CHART, f"--set=replicas={replicas}")
+        self.wait_for_status(replicas=replicas)
+
+    def wait_for_status(self, **counts: int) -> None:
+        def has_counts() -> bool:
+            stateful_set = self.call("GET", "statefulsets/quorate")
+            expected = counts | {"observedGeneration": stateful_set["metadata"]["generation"]}
+            return all(stateful_set["status"].get(field, 0) == count for field, count in expected.items())
+
+        self.wait_until(f"the status has {counts}", has_counts)
+
+    def set_pod(self, ordinal: int, is_ready: bool) -> None:
+        status = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
+        self.call("PATCH", f"pods/quorate-{ordinal}/status", {"status": status})
+
+    def set_ready(self, *ordinals: int) -> None:
+        for ordinal in range(self.spec()["replicas"]):
+            self.set_pod(ordinal, ordinal in ordinals)
+        self.wait_for_status(readyReplicas=len(ordinals))
+
+    def spec(self) -> dict[str, Any]:
+        return self.call("GET", "statefulsets/quorate")["spec"]
 
     def credentials(self):
         data = self.call("GET", "secrets/quorate")["data"] | self.call("GET", "secrets/quorate-nodes")["data"]
@@ -200,26 +244,26 @@ class Upgrades(unittest.TestCase):
         self.helm("install", "quorate", CHART, "--set=replicas=5")
         for ready in (4, 3):
             self.set_status(ready=ready)
-            notes = self.plan("replicas=3")
+            notes = self.plan(self.override("replicas=3"))
             self.assertIn(f"{AT_RISK}. Of 5 pods, {ready} were ready", notes)
             self.assertIn("set replicas back to 5", notes)
             self.assertNotIn(REPLACES, notes)
         self.assertIn("at the same time", self.upgrade(f"replicas=3,{LARGER}", fails=True))
-        self.assertIn("whenScaled=Delete", self.plan("replicas=3,persistence.whenScaled=Delete"))
+        self.assertIn("whenScaled=Delete", self.plan(self.override("replicas=3,persistence.whenScaled=Delete")))
 
     def test_the_removed_pods_may_be_the_outdated_ones(self) -> None:
         """As after the rollback of an update that has reached only the highest pods."""
         self.helm("install", "quorate", CHART, "--set=replicas=5")
         self.set_status(ready=5, outdated=2)
-        self.assertIn(REPLACES, self.plan("replicas=3"))
+        self.assertIn(REPLACES, self.plan(self.override("replicas=3")))
 
     def test_added_pods_that_never_start_can_be_corrected_or_removed(self) -> None:
         self.helm("install", "quorate", CHART)
         self.set_status(ready=3)
         self.assertNotIn(AT_RISK, self.upgrade("replicas=5"))
         self.set_status(ready=3)
-        self.assertIn(AT_RISK, self.plan(LARGER))
-        self.assertIn(AT_RISK, self.plan("replicas=3"))
+        self.assertIn(AT_RISK, self.plan(self.override(LARGER)))
+        self.assertIn(AT_RISK, self.plan(self.override("replicas=3")))
 
     def test_the_first_replaced_pod_may_be_the_unready_one(self) -> None:
         self.helm("install", "quorate", CHART)
@@ -227,14 +271,14 @@ class Upgrades(unittest.TestCase):
         self.assertNotIn(AT_RISK, self.plan(LARGER))
         self.set_status(ready=2)
         self.assertNotIn(AT_RISK, self.plan("settings.timeout=1"))
-        notes = self.plan(LARGER)
+        notes = self.plan(self.override(LARGER))
         self.assertIn(f"{AT_RISK}. Of 3 pods, 2 were ready", notes)
         self.assertIn(REPLACES, notes)
         self.assertNotIn("set replicas back", notes)
-        # The order that the warning names.
+        # The order that the error names.
         self.assertNotIn(AT_RISK, self.upgrade(f"{LARGER},updateStrategy=OnDelete"))
         self.set_status(ready=2, outdated=2)
-        self.assertIn(REPLACES, self.plan("updateStrategy=RollingUpdate"))
+        self.assertIn(REPLACES, self.plan(self.override("updateStrategy=RollingUpdate")))
         self.set_status(ready=3, outdated=2)
         self.assertNotIn("WARNING", self.upgrade("updateStrategy=RollingUpdate"))
         self.set_status(ready=0)
@@ -242,16 +286,67 @@ class Upgrades(unittest.TestCase):
         self.assertIn("delete pods", notes)
         self.assertNotIn(AT_RISK, notes)
 
+    def test_an_override_applies_to_one_upgrade(self) -> None:
+        self.helm("install", "quorate", CHART)
+        self.set_status(ready=2)
+        self.assertIn("integer", self.upgrade(f"{LARGER},allowQuorumLossInRevision=true", fails=True))
+        self.assertIn(AT_RISK, self.upgrade(self.override(LARGER)))
+        self.assertIn(UNKNOWN, self.upgrade("resources.limits.memory=3Gi", fails=True))
+
+    def test_the_pods_decide_an_update(self) -> None:
+        self.log_in("reads-pods", [*RULES, GET_PODS])
+        self.install_with_controller(3)
+        before = self.spec()
+        for down in (0, 1):
+            self.set_ready(*{0, 1, 2} - {down})
+            self.assertIn(f"1 of 3 voters ready (not ready now: quorate-{down})", self.upgrade(LARGER, fails=True))
+        self.assertEqual(self.spec(), before)
+        self.assertIn(AT_RISK, self.plan(f"{LARGER},allowQuorumLossInRevision=2"))
+        self.set_ready(0, 1)
+        self.assertNotIn("WARNING", self.upgrade(LARGER))
+
+    def test_the_pods_decide_a_removal(self) -> None:
+        self.log_in("reads-pods", [*RULES, GET_PODS])
+        self.install_with_controller(5)
+        self.set_ready(1, 2, 3, 4)
+        self.assertIn("2 of 5 voters ready (not ready now: quorate-0)", self.upgrade("replicas=3", fails=True))
+        self.set_ready(0, 1, 2)
+        for values in ("replicas=3", LARGER, f"{LARGER},voters=3"):
+            self.assertNotIn(AT_RISK, self.plan(values))
+
+    def test_a_failed_rollout_is_corrected_without_pod_rights(self) -> None:
+        self.install_with_controller(3)
+        self.set_ready(0, 1, 2)
+        for tag in ("typo", "another-typo", "correct"):
+            self.assertNotIn("WARNING", self.upgrade(f"image.tag={tag}"))
+            self.wait_for_status(readyReplicas=2, updatedReplicas=1)
+        # The rollout now waits for the middle pod, and a change would replace the highest again.
+        self.set_pod(2, True)
+        self.wait_for_status(readyReplicas=2, updatedReplicas=2)
+        self.assertIn(UNKNOWN, self.upgrade(LARGER, fails=True))
+
+    def test_a_pod_on_a_dead_host_is_not_a_failed_rollout(self) -> None:
+        self.install_with_controller(3)
+        self.set_ready(0, 2)
+        self.call("PATCH", "pods/quorate-1", {"metadata": {"finalizers": ["example.com/dead-host"]}})
+        self.call("DELETE", "pods/quorate-1")
+        self.wait_for_status(currentReplicas=2)
+        self.upgrade(self.override(LARGER))
+        self.wait_for_status(readyReplicas=1, updatedReplicas=1)
+        self.set_pod(2, True)
+        self.wait_for_status(readyReplicas=2, updatedReplicas=1)
+        self.assertIn(UNKNOWN, self.upgrade("image.tag=other", fails=True))
+
     def test_five_voters_are_updated_with_a_pod_down(self) -> None:
         self.helm("install", "quorate", CHART, "--set=replicas=5")
         self.set_status(ready=4)
         self.assertNotIn(AT_RISK, self.plan(LARGER))
-        self.assertIn(REPLACES, self.plan(f"{LARGER},voters=3"))
+        self.assertIn(REPLACES, self.plan(self.override(f"{LARGER},voters=3")))
 
     def test_first_upgrade_with_a_pod_down(self):
         self.helm("install", "quorate", self.chart_030)
         self.set_status(ready=2)
-        self.assertIn(REPLACES, self.plan(LARGER))
+        self.assertIn(REPLACES, self.plan(self.override(LARGER)))
         flags = ["--server-side=false"] if self.helm("version", "--short").startswith("v4") else []
         self.upgrade(f"{LARGER},updateStrategy=OnDelete", *flags)
         self.set_status(ready=3, outdated=2)

@@ -165,6 +165,9 @@ startupProbe: {}
 
 # RollingUpdate, or OnDelete: a pod gets a changed template only when you delete it.
 updateStrategy: RollingUpdate
+# An upgrade stops if it can lose the quorum because a pod is down. To proceed anyway, set this to the Helm revision
+# that the error names. It has no effect on any other revision.
+allowQuorumLossInRevision: 0
 
 podDisruptionBudget:
   enabled: true

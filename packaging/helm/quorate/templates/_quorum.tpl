@@ -3,15 +3,16 @@ What an upgrade does to the pods, as JSON. With podManagementPolicy Parallel, Ku
 once. At the same time it replaces outdated pods from the highest ordinal down, and waits only for higher ordinals.
 
 The status counts the ready and the updated pods, but does not name them. In the best case they are the lowest
-ordinals, and only a loss of the quorum in that case rejects the upgrade. A loss in the worst case is a warning.
+ordinals. Only if the quorum survives the best case and not the worst does the chart read the pods.
 
-  ready     the number of ready pods
-  updated   the number of pods that have the running template
-  changes   whether the pod template changes
-  shrinks   whether pods are deleted for good
-  mayRoll   whether Kubernetes replaces a ready pod that stays, in the worst case
-  mustRoll  whether it does in the best case
-  disrupts  whether this upgrade is what deletes or replaces pods
+  ready       the number of ready pods
+  updated     the number of pods that have the running template
+  changes     whether the pod template changes
+  shrinks     whether pods are deleted for good
+  wasRolling  whether the running strategy is RollingUpdate
+  mayRoll     whether Kubernetes replaces a ready pod that stays, in the worst case
+  mustRoll    whether it does in the best case
+  disrupts    whether this upgrade is what deletes or replaces pods
 */}}
 {{- define "quorate.upgrade" -}}
 {{- include "quorate.lookup" . }}
@@ -26,10 +27,10 @@ ordinals, and only a loss of the quorum in that case rejects the upgrade. A loss
 {{- $mayRoll := and $isRolling (or $changes (lt $updated .running.replicas)) }}
 {{- $mustRoll := and $isRolling (or $changes (lt $updated (min $ready $replicas))) }}
 {{- $disrupts := and (gt $replicas 0) (or $shrinks (and $mayRoll (or $changes (not $wasRolling)))) }}
-{{- dict "ready" $ready "updated" $updated "changes" $changes "shrinks" $shrinks "mayRoll" $mayRoll "mustRoll" $mustRoll "disrupts" $disrupts | toJson }}
+{{- dict "ready" $ready "updated" $updated "changes" $changes "shrinks" $shrinks "wasRolling" $wasRolling "mayRoll" $mayRoll "mustRoll" $mustRoll "disrupts" $disrupts | toJson }}
 {{- end }}
 
-{{/* Fails if the upgrade takes the quorum of the declared voters even in the best case. */}}
+{{/* Fails if the upgrade takes the quorum of the declared voters. */}}
 {{- define "quorate.validateQuorum" -}}
 {{- $upgrade := include "quorate.upgrade" . | fromJson }}
 {{- $ready := int $upgrade.ready }}
@@ -53,17 +54,83 @@ ordinals, and only a loss of the quorum in that case rejects the upgrade. A loss
 {{- fail (printf "cannot remove and replace pods at the same time: %s. First change the pods with replicas unchanged. Lower replicas in a second upgrade, when all pods are updated and ready" $state) }}
 {{- end }}
 {{- end }}
+
+{{- if and (include "quorate.risksQuorum" .) (not (include "quorate.allowsQuorumLoss" .)) }}
+{{- include "quorate.validatePods" . }}
+{{- end }}
 {{- end }}
 
 {{/* Not empty if the upgrade takes the quorum of the previous or the new voters in the worst case. */}}
 {{- define "quorate.risksQuorum" -}}
 {{- $upgrade := include "quorate.upgrade" . | fromJson }}
 {{- $down := add (sub .running.replicas $upgrade.ready) (ternary 1 0 $upgrade.mayRoll) }}
+{{- /* A rollout that has not passed the highest pod is waiting for it. That pod is down, and is the first to go. */}}
+{{- $status := .running.statefulSet.status | default dict }}
+{{- $inRollout := and $upgrade.wasRolling (ne (get $status "currentRevision") (get $status "updateRevision")) }}
+{{- if and $inRollout (eq (int $status.currentReplicas | add1) .running.replicas) (lt (int $upgrade.ready) .running.replicas) }}
+{{- $down = sub $down 1 }}
+{{- end }}
 {{- if and $upgrade.disrupts $upgrade.ready }}
 {{- range $voters := list .running.voters (include "quorate.voters" . | min .running.voters | int) }}
 {{- $remaining := min $voters $.Values.replicas }}
 {{- /* A single voter is unavailable during every restart, and has its own warning. */}}
 {{- if and (gt $voters 1) (or $upgrade.mayRoll (lt $remaining $voters)) (le (sub $remaining $down) (div $voters 2)) }}true{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The override names a revision, so that neither --reuse-values nor a values file extends it to later upgrades. */}}
+{{- define "quorate.allowsQuorumLoss" -}}
+{{- if eq (int .Values.allowQuorumLossInRevision) .Release.Revision }}true{{ end }}
+{{- end }}
+
+{{/* Fails unless the pods show that a majority of the previous and of the new voters stays ready. */}}
+{{- define "quorate.validatePods" -}}
+{{- $upgrade := include "quorate.upgrade" . | fromJson }}
+{{- $advice := "First repair the pods that are not ready. If they need this change, upgrade with updateStrategy=OnDelete, delete them, and set updateStrategy=RollingUpdate when they are ready" }}
+{{- if $upgrade.shrinks }}
+{{- $advice = "Lower replicas when the pods that stay are ready and up to date" }}
+{{- end }}
+{{- $advice = printf "%s. To upgrade anyway, set allowQuorumLossInRevision=%d" $advice .Release.Revision }}
+{{- $unreadable := printf "this upgrade can lose the quorum: of %d pods, %d are ready and %d up to date, and Helm cannot see which (that needs the right to get pods). %s" .running.replicas (int $upgrade.ready) (int $upgrade.updated) $advice }}
+
+{{- $ready := list }}
+{{- $replaced := list }}
+{{- $unready := list }}
+{{- range $ordinal := until .running.replicas }}
+{{- $name := printf "%s-%d" (include "quorate.name" $) $ordinal }}
+{{- $pod := include "quorate.lookupPod" (dict "root" $ "name" $name "error" $unreadable) | fromJson }}
+{{- range dig "status" "conditions" list $pod }}
+{{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}
+{{- $ready = append $ready $ordinal }}
+{{- end }}
+{{- end }}
+{{- $isOutdated := ne (dig "metadata" "labels" "controller-revision-hash" "" $pod) (dig "status" "updateRevision" "" $.running.statefulSet) }}
+{{- if not (has $ordinal $ready) }}
+{{- $unready = append $unready $name }}
+{{- else if and $upgrade.mayRoll (or $upgrade.changes $isOutdated) }}
+{{- $replaced = append $replaced $ordinal }}
+{{- end }}
+{{- end }}
+
+{{- range $voters := list .running.voters (include "quorate.voters" . | min .running.voters | int) }}
+{{- $remaining := min $voters $.Values.replicas | int }}
+{{- $fewest := $voters }}
+{{- $readyBelow := 0 }}
+{{- range $ordinal := until $remaining }}
+{{- /* When Kubernetes replaces a pod, all higher ones are ready. */}}
+{{- if has $ordinal $replaced }}
+{{- $fewest = min $fewest (add $readyBelow (sub $remaining $ordinal) -1) }}
+{{- end }}
+{{- if has $ordinal $ready }}
+{{- $readyBelow = add1 $readyBelow }}
+{{- end }}
+{{- end }}
+{{- if lt $remaining $voters }}
+{{- $fewest = min $fewest $readyBelow }}
+{{- end }}
+{{- if and (gt $voters 1) (le $fewest (div $voters 2)) }}
+{{- fail (printf "this upgrade would lose the quorum: it leaves %d of %d voters ready (not ready now: %s). %s" $fewest $voters (join ", " $unready | default "none") $advice) }}
 {{- end }}
 {{- end }}
 {{- end }}
