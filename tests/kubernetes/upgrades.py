@@ -44,7 +44,6 @@ class Upgrades(unittest.TestCase):
     def setUpClass(cls):
         cls.work = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
         cls.chart_030 = previous_chart(cls.work, "0.3.0")
-        cls.chart_040 = previous_chart(cls.work, "0.4.0")
         cls.api = ApiServer(cls.work)
         cls.addClassCleanup(cls.api.stop)
 
@@ -156,7 +155,16 @@ class Upgrades(unittest.TestCase):
             self.helm("uninstall", "quorate")
 
     def test_a_release_of_chart_040_upgrades_and_rolls_back(self) -> None:
-        self.helm("install", "quorate", self.chart_040, "--kube-as-user=")
+        # That chart needs rights on pods.
+        self.upgrade_and_roll_back("0.4.0", "--kube-as-user=")
+
+    def test_a_release_of_chart_050_upgrades_and_rolls_back(self) -> None:
+        self.upgrade_and_roll_back("0.5.0")
+
+    def upgrade_and_roll_back(self, version: str, *install_flags: str) -> None:
+        self.helm("install", "quorate", previous_chart(self.work, version), *install_flags)
+        self.set_status(ready=2)
+        self.assertIn(AT_RISK, self.plan(self.override(LARGER)))
         self.set_status(ready=3)
         first = self.credentials()
         for step in (
