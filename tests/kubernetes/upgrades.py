@@ -226,6 +226,12 @@ class Upgrades(unittest.TestCase):
             self.helm("upgrade", "quorate", chart)
             self.assertEqual(self.credentials(), current)
 
+    def test_return_to_chart_050_with_reused_values(self) -> None:
+        self.helm("install", "quorate", CHART)
+        chart = previous_chart(pathlib.Path(tempfile.mkdtemp(dir=self.work)), "0.5.0")
+        self.helm("upgrade", "quorate", chart, "--reuse-values")
+        self.assertEqual(self.call("GET", "configmaps/quorate")["metadata"]["labels"]["helm.sh/chart"], "quorate-0.5.0")
+
     def test_a_foreign_secret_is_not_replaced(self):
         self.call("POST", "secrets", {"metadata": {"name": "quorate"}, "stringData": {"other": "value"}})
         self.assertIn("does not belong", self.helm("install", "quorate", CHART, fails=True))

@@ -167,7 +167,7 @@ startupProbe: {}
 updateStrategy: RollingUpdate
 # An upgrade stops if it can lose the quorum because a pod is down. To proceed anyway, set this to the Helm revision
 # that the error names. It has no effect on any other revision.
-allowQuorumLossInRevision: 0
+# allowQuorumLossInRevision: 7
 
 podDisruptionBudget:
   enabled: true
