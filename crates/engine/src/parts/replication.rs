@@ -79,6 +79,7 @@ impl Replication {
             leader: leader.clone(),
             shared: shared.clone(),
             heartbeat: self.config.options.heartbeat,
+            election: self.config.options.election,
         };
         tasks.critical.spawn("batches", forwarder.run(tasks.stop.clone()));
     }

@@ -23,8 +23,6 @@ use crate::requests::batcher::{Batcher, LeaderLink};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause before resending after a rejection.
 const RESEND_BACKOFF: Duration = Duration::from_millis(5);
-/// The link counts as stalled once the leader has missed this many heartbeats, and for at least two polls.
-const MISSED_HEARTBEATS: u32 = 4;
 
 pub(crate) struct Forwarder {
     pub(crate) peers: Peers,
@@ -33,6 +31,7 @@ pub(crate) struct Forwarder {
     pub(crate) leader: Arc<Leader>,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) heartbeat: Duration,
+    pub(crate) election: Duration,
 }
 
 impl Forwarder {
@@ -45,7 +44,8 @@ impl Forwarder {
     /// Expires requests and watches the disks, independently of connection attempts.
     async fn poll(&self) {
         let mut metrics = self.raft.metrics_watch();
-        let stall_timeout = self.heartbeat.saturating_mul(MISSED_HEARTBEATS).max(2 * POLL_INTERVAL);
+        // Two heartbeats of an idle leader, which sends one every quarter of the election timeout.
+        let stall_timeout = 2 * (self.election / 4).max(self.heartbeat).max(POLL_INTERVAL);
         loop {
             self.batcher.expire(Instant::now());
             if self.raft.since_leader_message().is_some_and(|since| since >= stall_timeout) {
