@@ -48,24 +48,15 @@ struct State {
 
 #[derive(Debug, Default)]
 struct FreezeDetector {
-    last_seen: Option<Instant>,
+    last_tick: Option<Instant>,
     last_freeze: Option<Range<Instant>>,
-    /// The start of the first freeze since the last tick. Its input may still be unread when the next one ends.
-    frozen_since: Option<Instant>,
 }
 
 impl FreezeDetector {
-    /// Returns the time of the previous tick or freeze.
-    fn tick(&mut self, now: Instant) -> Option<Instant> {
-        self.frozen_since = None;
-        self.last_seen.replace(now)
-    }
-
-    /// Returns the start of a freeze that ends now.
+    /// Returns the start of a freeze that has lasted until now. Only the next tick ends it.
     fn detect(&mut self, now: Instant) -> Option<Instant> {
-        let seen = self.last_seen.filter(|seen| now - *seen >= FREEZE_MIN)?;
-        let start = *self.frozen_since.get_or_insert(seen);
-        (self.last_seen, self.last_freeze) = (Some(now), Some(start..now));
+        let start = self.last_tick.filter(|tick| now - *tick >= FREEZE_MIN)?;
+        self.last_freeze = Some(start..now);
         Some(start)
     }
 
@@ -88,7 +79,7 @@ impl State {
 }
 
 impl Stalls {
-    /// Takes the lock, and records a freeze that has just ended. Any task may be the first to resume.
+    /// Takes the lock, and records a freeze up to the present. Any task may be the first to resume.
     fn lock_after_freeze(&self) -> (MutexGuard<'_, State>, Instant) {
         let (mut state, now) = (self.0.lock(), Instant::now());
         for start in [state.process.detect(now), state.connection_threads.detect(now)].into_iter().flatten() {
@@ -106,16 +97,16 @@ impl Stalls {
     /// Shows that the process runs. `is_stalled` says whether the time since the last call was a stall all the same.
     pub(crate) fn note_running(&self, is_stalled: bool) {
         let (mut state, now) = self.lock_after_freeze();
-        if let Some(start) = state.process.tick(now).filter(|_| is_stalled) {
+        if let Some(start) = state.process.last_tick.replace(now).filter(|_| is_stalled) {
             state.record(start, now);
         }
     }
 
     /// Shows that the runtime which polls this future reads the clients' sockets, until the future is dropped.
     pub async fn watch_connection_threads(&self) {
-        let _guard = scopeguard::guard((), |()| self.0.lock().connection_threads.last_seen = None);
+        let _guard = scopeguard::guard((), |()| self.0.lock().connection_threads.last_tick = None);
         loop {
-            self.lock_after_freeze().0.connection_threads.tick(Instant::now());
+            self.lock_after_freeze().0.connection_threads.last_tick = Some(Instant::now());
             tokio::time::sleep(RUNNING_INTERVAL).await;
             // The connections that became ready meanwhile run first.
             tokio::task::yield_now().await;

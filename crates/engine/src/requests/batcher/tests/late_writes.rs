@@ -228,7 +228,11 @@ async fn input_behind_a_long_read_is_as_old_as_that_read() {
         let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
         let mut watch = std::pin::pin!(batcher.late.clients.stalls.watch_connection_threads());
         assert!(futures_util::FutureExt::now_or_never(&mut watch).is_none());
-        advance(read).await;
+        // The consensus thread keeps running.
+        for step in [read - SECOND / 3, SECOND / 3] {
+            advance(step).await;
+            assert_eq!(batcher.late.clients.stalls.since(Instant::now() - step), step, "the read still runs");
+        }
         let client = client(&batcher);
         client.presence.note_requests();
         if has_left {
