@@ -11,3 +11,4 @@
 #[path = "0.3.0/library.rs"] mod v0_3_0;
 #[path = "0.4.0/library.rs"] mod v0_4_0;
 #[path = "0.4.0/deref.rs"] mod v0_4_0_deref;
+#[path = "0.5.0/library.rs"] mod v0_5_0;

@@ -1,0 +1,26 @@
+fn traits_node_builder(this: quorate::NodeBuilder) -> impl Clone + From<quorate::NodeOptions> + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn call_node_builder_announce_peer(v0: quorate::NodeBuilder, v1: impl Into<String>) -> quorate::NodeBuilder { <quorate::NodeBuilder>::announce_peer(v0, v1) }
+fn call_node_builder_batch_bytes_max(v0: quorate::NodeBuilder, v1: usize) -> quorate::NodeBuilder { <quorate::NodeBuilder>::batch_bytes_max(v0, v1) }
+fn call_node_builder_batch_requests_max(v0: quorate::NodeBuilder, v1: usize) -> quorate::NodeBuilder { <quorate::NodeBuilder>::batch_requests_max(v0, v1) }
+fn call_node_builder_batches_in_flight_max(v0: quorate::NodeBuilder, v1: usize) -> quorate::NodeBuilder { <quorate::NodeBuilder>::batches_in_flight_max(v0, v1) }
+fn call_node_builder_bind_outgoing(v0: quorate::NodeBuilder, v1: Option<std::net::IpAddr>) -> quorate::NodeBuilder { <quorate::NodeBuilder>::bind_outgoing(v0, v1) }
+fn call_node_builder_drain_max(v0: quorate::NodeBuilder, v1: std::time::Duration) -> quorate::NodeBuilder { <quorate::NodeBuilder>::drain_max(v0, v1) }
+fn call_node_builder_election(v0: quorate::NodeBuilder, v1: std::time::Duration) -> quorate::NodeBuilder { <quorate::NodeBuilder>::election(v0, v1) }
+fn call_node_builder_heartbeat(v0: quorate::NodeBuilder, v1: std::time::Duration) -> quorate::NodeBuilder { <quorate::NodeBuilder>::heartbeat(v0, v1) }
+fn call_node_builder_hold_bytes_max(v0: quorate::NodeBuilder, v1: usize) -> quorate::NodeBuilder { <quorate::NodeBuilder>::hold_bytes_max(v0, v1) }
+fn call_node_builder_hold_max(v0: quorate::NodeBuilder, v1: std::time::Duration) -> quorate::NodeBuilder { <quorate::NodeBuilder>::hold_max(v0, v1) }
+fn call_node_builder_leader_priority(v0: quorate::NodeBuilder, v1: u64) -> quorate::NodeBuilder { <quorate::NodeBuilder>::leader_priority(v0, v1) }
+fn call_node_builder_log_engine(v0: quorate::NodeBuilder, v1: quorate::LogEngineKind) -> quorate::NodeBuilder { <quorate::NodeBuilder>::log_engine(v0, v1) }
+fn call_node_builder_log_hold_bytes_max(v0: quorate::NodeBuilder, v1: u64) -> quorate::NodeBuilder { <quorate::NodeBuilder>::log_hold_bytes_max(v0, v1) }
+fn call_node_builder_log_kept_bytes_max(v0: quorate::NodeBuilder, v1: u64) -> quorate::NodeBuilder { <quorate::NodeBuilder>::log_kept_bytes_max(v0, v1) }
+fn call_node_builder_new(v0: impl Into<std::path::PathBuf>, v1: quorate::Membership, v2: impl Into<String>) -> quorate::NodeBuilder { <quorate::NodeBuilder>::new(v0, v1, v2) }
+fn call_node_builder_process_memory_max(v0: quorate::NodeBuilder, v1: u64) -> quorate::NodeBuilder { <quorate::NodeBuilder>::process_memory_max(v0, v1) }
+fn call_node_builder_rdb_file(v0: quorate::NodeBuilder, v1: Option<std::path::PathBuf>) -> quorate::NodeBuilder { <quorate::NodeBuilder>::rdb_file(v0, v1) }
+fn call_node_builder_read_mode(v0: quorate::NodeBuilder, v1: quorate::ReadMode) -> quorate::NodeBuilder { <quorate::NodeBuilder>::read_mode(v0, v1) }
+fn call_node_builder_secret(v0: quorate::NodeBuilder, v1: impl Into<Vec<u8>>) -> quorate::NodeBuilder { <quorate::NodeBuilder>::secret(v0, v1) }
+fn call_node_builder_segment_bytes(v0: quorate::NodeBuilder, v1: u64) -> quorate::NodeBuilder { <quorate::NodeBuilder>::segment_bytes(v0, v1) }
+fn call_node_builder_snapshot_log_bytes(v0: quorate::NodeBuilder, v1: u64) -> quorate::NodeBuilder { <quorate::NodeBuilder>::snapshot_log_bytes(v0, v1) }
+fn call_node_builder_snapshot_send_bytes_per_second(v0: quorate::NodeBuilder, v1: u64) -> quorate::NodeBuilder { <quorate::NodeBuilder>::snapshot_send_bytes_per_second(v0, v1) }
+fn call_node_builder_staleness_max(v0: quorate::NodeBuilder, v1: std::time::Duration) -> quorate::NodeBuilder { <quorate::NodeBuilder>::staleness_max(v0, v1) }
+fn call_node_builder_start(v0: quorate::NodeBuilder, v1: quorate::Components) -> impl Future<Output = Result<quorate::Node, quorate::Error>> + Send { <quorate::NodeBuilder>::start(v0, v1) }
+fn variants_not_ready(this: quorate::NotReady) { match this { quorate::NotReady::Starting(v0) => { let v0: String = v0; let _ = quorate::NotReady::Starting(v0); } quorate::NotReady::Ended(v0) => { let v0: String = v0; let _ = quorate::NotReady::Ended(v0); } quorate::NotReady::Draining => {} quorate::NotReady::DiskFull => {} quorate::NotReady::QuorumDiskFull => {} quorate::NotReady::NoLeader => {} quorate::NotReady::NoQuorum { leader } => { let leader: u64 = leader; let _ = quorate::NotReady::NoQuorum { leader }; } quorate::NotReady::CommitStalled { index } => { let index: u64 = index; let _ = quorate::NotReady::CommitStalled { index }; } quorate::NotReady::Lagging { entries, bottleneck } => { let entries: u64 = entries; let bottleneck: quorate::Bottleneck = bottleneck; let _ = quorate::NotReady::Lagging { entries, bottleneck }; } quorate::NotReady::LongCommand { command } => { let command: String = command; let _ = quorate::NotReady::LongCommand { command }; } quorate::NotReady::ApplyPaused => {} quorate::NotReady::WritesStalled => {} quorate::NotReady::AwaitingVote { former } => { let former: u64 = former; let _ = quorate::NotReady::AwaitingVote { former }; } quorate::NotReady::OtherCluster { number } => { let number: u32 = number; let _ = quorate::NotReady::OtherCluster { number }; } _ => {} } }
