@@ -87,7 +87,7 @@ fn a_no_op_replies_like_the_write_which_changes_nothing() {
         }
     }
     let candidates =
-        all_commands().filter(|command| command.no_op.is_some()).map(|command| command.name.to_owned());
+        all_commands().filter(|command| command.no_op.is_some() && command.is_write()).map(|command| command.name.to_owned());
     assert_eq!(skipped, candidates.collect::<BTreeSet<_>>());
 }
 
