@@ -318,7 +318,7 @@ impl Stalls {
     #[must_use]
     pub fn recent(&self) -> Option<Instant> {
         let now = Instant::now();
-        Some(self.input_age().arrival).filter(|arrival| *arrival < now)
+        Some(self.input_age(None).arrival).filter(|arrival| *arrival < now)
     }
 }
 

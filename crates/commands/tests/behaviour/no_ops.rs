@@ -86,8 +86,9 @@ fn a_no_op_replies_like_the_write_which_changes_nothing() {
             skipped.insert(request[0].to_lowercase());
         }
     }
-    let candidates =
-        all_commands().filter(|command| command.no_op.is_some() && command.is_write()).map(|command| command.name.to_owned());
+    let candidates = all_commands()
+        .filter(|command| command.no_op.is_some() && command.is_write())
+        .map(|command| command.name.to_owned());
     assert_eq!(skipped, candidates.collect::<BTreeSet<_>>());
 }
 

@@ -41,6 +41,8 @@ struct State {
     has_left_unobserved: bool,
     /// How long its input may have waited behind long reads. As in Redis, that costs a client without replies nothing.
     behind_reads: Duration,
+    /// When its own last long read ended. The client has requested that wait, so it makes no write late.
+    own_read_end: Option<Instant>,
     /// One of its writes was dropped after it left. The rest of its pipeline must not run without that write.
     has_given_up: bool,
 }
@@ -52,7 +54,8 @@ impl Presence {
 
     /// Dates the requests that are about to be executed.
     pub fn note_requests(&self) {
-        let (age, mut state) = (self.stalls.input_age(), self.state.lock());
+        let mut state = self.state.lock();
+        let age = self.stalls.input_age(state.own_read_end);
         state.received = Some(state.left.map_or(age.arrival, |left| left.min(age.arrival)));
         if state.left.is_none() {
             (state.last_input, state.behind_reads) = (Some(Instant::now()), age.behind_reads);
@@ -66,11 +69,25 @@ impl Presence {
 
     /// Records that the client has closed its side, or that the connection has ended.
     pub fn note_left(&self) {
-        let (age, mut state) = (self.stalls.input_age(), self.state.lock());
+        let mut state = self.state.lock();
+        let age = self.stalls.input_age(state.own_read_end);
         if state.left.is_none() {
             state.left = Some(age.arrival);
             state.has_left_unobserved = age.frozen >= FREEZE_GRACE;
         }
+    }
+
+    /// Records that the connection's own reads have just occupied its thread for this long.
+    pub(crate) fn note_reads(&self, took: Duration) {
+        if took >= WAIT_MIN {
+            self.state.lock().own_read_end = Some(Instant::now());
+        }
+    }
+
+    /// Returns for how long stalls and the long reads of other clients have delayed a request.
+    fn delay(&self, state: &State, received: Instant) -> Duration {
+        let after_own_reads = state.own_read_end.map_or(received, |end| end.max(received));
+        self.stalls.since(received).max(self.stalls.with_reads_since(after_own_reads))
     }
 
     /// Dates the remaining requests from now on.
@@ -82,11 +99,9 @@ impl Presence {
     /// Returns when the requests that are submitted `now` arrived, and from when their wait counts towards `hold-max`.
     /// That wait includes the stalls since their arrival, but not the time that earlier requests have taken.
     pub(crate) fn dates(&self, now: Instant) -> (Instant, Instant) {
-        let (received, dated_back) = {
-            let mut state = self.state.lock();
-            (state.received.unwrap_or(now), state.dated_back.take())
-        };
-        let stalled = if now - received < WAIT_MIN { Duration::ZERO } else { self.stalls.since(received) };
+        let mut state = self.state.lock();
+        let (received, dated_back) = (state.received.unwrap_or(now), state.dated_back.take());
+        let stalled = if now - received < WAIT_MIN { Duration::ZERO } else { self.delay(&state, received) };
         let since = now - stalled.min(now - received);
         (received, dated_back.map_or(since, |earlier| earlier.min(since)))
     }
@@ -113,12 +128,12 @@ impl Presence {
         let Some(left) = state.left else { return false };
         // Later input proves nothing: it may be another request of a shared connection, or `QUIT`.
         let sent = state.last_input.map_or(received, |last| last.min(received));
-        let stall_max = match (expects_reply, state.has_left_unobserved || left - sent >= WAIT_MIN) {
-            (true, true) => WAIT_MIN,
-            (true, false) => failover_max,
-            (false, _) => failover_max.saturating_add(state.behind_reads),
+        let is_late = if expects_reply && (state.has_left_unobserved || left - sent >= WAIT_MIN) {
+            self.delay(&state, received) >= WAIT_MIN
+        } else {
+            self.stalls.since(received) >= failover_max.saturating_add(state.behind_reads)
         };
-        state.has_given_up |= self.stalls.since(received) >= stall_max;
+        state.has_given_up |= is_late;
         state.has_given_up
     }
 

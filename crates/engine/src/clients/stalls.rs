@@ -39,8 +39,9 @@ pub(crate) struct InputAge {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Disjoint, and oldest first.
-    periods: VecDeque<Range<Instant>>,
+    periods: Periods,
+    /// The same, and the freezes of the connection threads.
+    periods_with_reads: Periods,
     process: FreezeDetector,
     connection_threads: FreezeDetector,
     is_only_voter: bool,
@@ -66,15 +67,31 @@ impl FreezeDetector {
     }
 }
 
-impl State {
+/// Disjoint, and oldest first.
+#[derive(Debug, Default)]
+struct Periods(VecDeque<Range<Instant>>);
+
+impl Periods {
     fn record(&mut self, mut start: Instant, now: Instant) {
-        while let Some(last) = self.periods.pop_back_if(|last| last.end >= start) {
+        while let Some(last) = self.0.pop_back_if(|last| last.end >= start) {
             start = start.min(last.start);
         }
-        if self.periods.len() == PERIODS_MAX {
-            self.periods.pop_front();
+        if self.0.len() == PERIODS_MAX {
+            self.0.pop_front();
         }
-        self.periods.push_back(start..now);
+        self.0.push_back(start..now);
+    }
+
+    fn since(&self, start: Instant) -> Duration {
+        let later = self.0.iter().rev().take_while(|period| period.end > start);
+        later.map(|period| period.end - period.start.max(start)).sum()
+    }
+}
+
+impl State {
+    fn record(&mut self, start: Instant, now: Instant) {
+        self.periods.record(start, now);
+        self.periods_with_reads.record(start, now);
     }
 }
 
@@ -82,8 +99,11 @@ impl Stalls {
     /// Takes the lock, and records a freeze up to the present. Any task may be the first to resume.
     fn lock_after_freeze(&self) -> (MutexGuard<'_, State>, Instant) {
         let (mut state, now) = (self.0.lock(), Instant::now());
-        for start in [state.process.detect(now), state.connection_threads.detect(now)].into_iter().flatten() {
+        if let Some(start) = state.process.detect(now) {
             state.record(start, now);
+        }
+        if let Some(start) = state.connection_threads.detect(now) {
+            state.periods_with_reads.record(start, now);
         }
         (state, now)
     }
@@ -119,10 +139,11 @@ impl Stalls {
     }
 
     /// Dates input that is read now. A running node reads its input as it arrives, so it is new, except right after a
-    /// freeze.
-    pub(crate) fn input_age(&self) -> InputAge {
+    /// freeze. Long reads count only from the end of the connection's own last one.
+    pub(crate) fn input_age(&self, own_read_end: Option<Instant>) -> InputAge {
         let (state, now) = self.lock_after_freeze();
-        let (process, threads) = (state.process.backlog(now), state.connection_threads.backlog(now));
+        let (process, mut threads) = (state.process.backlog(now), state.connection_threads.backlog(now));
+        threads.start = own_read_end.map_or(threads.start, |end| end.max(threads.start));
         let of_process = process.end - process.start;
         let frozen = of_process.max(threads.end - threads.start);
         InputAge { arrival: process.start.min(threads.start), frozen, behind_reads: frozen - of_process }
@@ -131,11 +152,13 @@ impl Stalls {
     /// Returns for how long the node has been stalled since `start`.
     pub(crate) fn since(&self, start: Instant) -> Duration {
         let (state, _) = self.lock_after_freeze();
-        if state.is_only_voter {
-            return Duration::ZERO;
-        }
-        let later = state.periods.iter().rev().take_while(|period| period.end > start);
-        later.map(|period| period.end - period.start.max(start)).sum()
+        if state.is_only_voter { Duration::ZERO } else { state.periods.since(start) }
+    }
+
+    /// Like [`Stalls::since`], with the time in which long reads have frozen the connection threads.
+    pub(crate) fn with_reads_since(&self, start: Instant) -> Duration {
+        let (state, _) = self.lock_after_freeze();
+        if state.is_only_voter { Duration::ZERO } else { state.periods_with_reads.since(start) }
     }
 }
 
@@ -152,13 +175,13 @@ mod tests {
         let (stalls, start) = (Stalls::default(), Instant::now());
         stalls.note_running(false);
         advance(2 * RUNNING_INTERVAL).await;
-        assert_eq!((stalls.input_age().arrival, stalls.since(start)), (Instant::now(), Duration::ZERO));
+        assert_eq!((stalls.input_age(None).arrival, stalls.since(start)), (Instant::now(), Duration::ZERO));
         advance(FREEZE_MIN).await;
-        assert_eq!((stalls.input_age().arrival, stalls.since(start)), (start, start.elapsed()));
+        assert_eq!((stalls.input_age(None).arrival, stalls.since(start)), (start, start.elapsed()));
         stalls.note_running(false);
-        assert_eq!(stalls.input_age().arrival, start);
+        assert_eq!(stalls.input_age(None).arrival, start);
         advance(BACKLOG_DURATION).await;
-        assert_eq!(stalls.input_age().arrival, Instant::now());
+        assert_eq!(stalls.input_age(None).arrival, Instant::now());
     }
 
     #[tokio::test(start_paused = true)]

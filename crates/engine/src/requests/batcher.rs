@@ -282,7 +282,7 @@ impl Batcher {
         pending.frees_data = frees_data;
         let since = pending.since;
         if pending.received.elapsed() >= WAIT_MIN
-            && self.late.clients.stalls.since(pending.received) >= WAIT_MIN
+            && self.late.clients.stalls.with_reads_since(pending.received) >= WAIT_MIN
         {
             tokio::time::sleep(DEPARTURE_TIMEOUT).await;
         }

@@ -96,6 +96,7 @@ impl<B: Backend> Session<B> {
             call.context.refresh(state);
             (started, call.last_end())
         });
+        client.presence.note_reads(ended - started);
         let (context, slots) = (backend.context(), &pending[..done]);
         context.requests.record(&count_classes(slots), ended - since);
         if context.is_slow_request(ended - since)

@@ -231,7 +231,11 @@ async fn input_behind_a_long_read_is_as_old_as_that_read() {
         // The consensus thread keeps running.
         for step in [read - SECOND / 3, SECOND / 3] {
             advance(step).await;
-            assert_eq!(batcher.late.clients.stalls.since(Instant::now() - step), step, "the read still runs");
+            assert_eq!(
+                batcher.late.clients.stalls.with_reads_since(Instant::now() - step),
+                step,
+                "the read still runs"
+            );
         }
         let client = client(&batcher);
         client.presence.note_requests();
@@ -241,5 +245,26 @@ async fn input_behind_a_long_read_is_as_old_as_that_read() {
         batcher.connect(Some(Box::new(leader.clone())));
         let _reply = submit(&batcher, &client, one_write(is_silent)).await;
         assert_eq!(leader.sequences().len(), usize::from(is_sent), "{read:?}, {has_left}, {is_silent}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pipe_survives_a_long_read_between_its_writes() {
+    for (read, is_own, is_silent) in
+        [(5 * SECOND, false, true), (5 * SECOND, false, false), (30 * SECOND, true, false)]
+    {
+        let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+        batcher.connect(Some(Box::new(leader.clone())));
+        let mut watch = std::pin::pin!(batcher.late.clients.stalls.watch_connection_threads());
+        assert!(futures_util::FutureExt::now_or_never(&mut watch).is_none());
+        let client = client(&batcher);
+        client.presence.note_requests();
+        client.note_input_ended();
+        advance(read).await;
+        if is_own {
+            client.presence.note_reads(read);
+        }
+        let _reply = submit(&batcher, &client, one_write(is_silent)).await;
+        assert_eq!((leader.requests(0), dropped(&batcher)), (1, 0), "{read:?}, {is_silent}");
     }
 }
