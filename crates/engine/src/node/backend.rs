@@ -177,10 +177,14 @@ impl Backend for Node {
     async fn wait_for_start(&self, wait: StartWait) {
         let hold = self.inner.config.options.limits.hold;
         let uptime = self.inner.lifecycle.started.elapsed();
-        let lacks_leader = self.inner.lifecycle.stage() != Stage::Recovering && !self.has_leader();
         let remaining = match wait {
             StartWait::Short => START_PAUSE_MAX.min(hold).saturating_sub(uptime),
-            StartWait::Login if lacks_leader => hold.saturating_sub(uptime),
+            StartWait::Login if !self.has_leader() => match self.inner.lifecycle.stage() {
+                Stage::Recovering => hold,
+                // After a long recovery, it has only begun to look for a leader.
+                Stage::CatchingUp => hold.saturating_sub(uptime).max(START_PAUSE_MAX.min(hold)),
+                _ => hold.saturating_sub(uptime),
+            },
             StartWait::Login | StartWait::Long => hold,
         };
         if !remaining.is_zero() {
