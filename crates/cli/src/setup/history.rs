@@ -74,6 +74,13 @@ impl History {
         }
     }
 
+    /// Makes a setting's only value count as a change, so that a host without a record cannot silently keep another.
+    pub(super) fn mark_as_changed(&mut self, name: &str) {
+        if let Some(values) = self.0.get_mut(name).filter(|values| matches!(values[..], [Some(_)])) {
+            values.insert(0, None);
+        }
+    }
+
     /// Compares a host's value with another one in the bundle that has this history. `base` is what the last bundle has
     /// installed, if the host has recorded that.
     pub(super) fn who_changed(

@@ -11,8 +11,9 @@ use quorate_server::Secret;
 use quorate_settings::HostPort;
 use quorate_tls::{Authority, Files, Identity};
 
-use super::bundle::{self, Bundle, FILE_SETTINGS};
+use super::bundle::{self, Bundle, FILE_SETTINGS, SHARED_FILES};
 use super::changes::Changes;
+use super::history::{History, digest};
 use super::rotation::{self, Credential, NEXT_CA_CERTIFICATE};
 use super::site::{self, OWN_SETTINGS, Profile, Site};
 use super::steps::{self, Written};
@@ -309,7 +310,13 @@ fn write_bundles(
             has_returned: site.retired.get(host) == Some(&site.number(host)),
             members: Vec::new(),
         };
+        if let Some(before) = before.filter(|_| related.is_none()) {
+            bundle.history = history_of_directory(&args.dir, before, old_name.unwrap_or(host), &bundle)?;
+        }
         bundle.history.advance(&bundle.items());
+        for (name, _) in &args.set {
+            bundle.history.mark_as_changed(name);
+        }
         bundle.config(Path::new("/"))?;
         // A repetition of the first command changes no file, not even one of version 0.4.0.
         if args.hosts.is_empty() || own.is_none_or(|own| own.items() != bundle.items()) {
@@ -318,6 +325,19 @@ fn write_bundles(
         written.bundles.insert(host.clone(), (own.cloned(), bundle));
     }
     Ok(written)
+}
+
+/// Returns the history of a host whose bundle was deleted: the values that the directory had before this run.
+fn history_of_directory(dir: &Path, before: &Site, host: &str, new: &Bundle) -> Result<History, Failure> {
+    let mut items = Bundle { settings: before.settings_of(host), ..new.clone() }.items();
+    for name in SHARED_FILES {
+        if let (Some(item), Some(text)) = (items.get_mut(name), read_optional(&dir.join(name))?) {
+            *item = digest(&text);
+        }
+    }
+    let mut history = History::default();
+    history.advance(&items);
+    Ok(history)
 }
 
 fn password(args: &InitArgs, is_new: bool, changes: &mut Changes<'_>) -> Result<String, Failure> {

@@ -152,6 +152,15 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             replaced.join(", ")
         )));
     }
+    // Without a record, it is only a guess that these values are the host's own.
+    if !merged.kept.is_empty() && !host.has_recorded_settings() && !args.replace {
+        return Err(rejected(format!(
+            "these values in {} differ from the bundle: {}; pass --replace to keep them, and also --overwrite NAME \
+             to take the bundle's",
+            dir.display(),
+            merged.kept.join(", ")
+        )));
+    }
     create_dir(&dir, 0o750, None, group)?;
     create_dir(&options.data_dir, 0o700, account.as_ref().map(|account| account.uid), group)?;
     write(&replaced)?;

@@ -63,6 +63,11 @@ impl Installed {
         Ok(table.iter().filter_map(|(name, value)| Some((name.clone(), toml_text(value)?))).collect())
     }
 
+    /// Version 0.4.0 records nothing, and `--certificates` no settings.
+    pub(super) fn has_recorded_settings(&self) -> bool {
+        self.record.latest("node").is_some()
+    }
+
     /// Returns whether `quorate install` has written these files, rather than an operator.
     pub(super) fn is_from_a_bundle(&self) -> bool {
         !self.record.is_empty()

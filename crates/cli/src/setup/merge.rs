@@ -105,9 +105,7 @@ impl Merge<'_> {
         if self.overwrite.iter().any(|named| named == name) || is_file(name) && old.is_none() {
             return Ok(Changed::Bundle);
         }
-        // `--certificates` records no settings.
-        let has_recorded_settings = record.latest("node").is_some();
-        let base = record.latest(name).or(has_recorded_settings.then_some(None));
+        let base = record.latest(name).or(self.host.has_recorded_settings().then_some(None));
         if SHARED_FILES.contains(&name) && record.has_retired(name, new) && !history.has(name, base.flatten())
         {
             return Err(rejected(format!(

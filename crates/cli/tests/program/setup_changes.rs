@@ -43,6 +43,12 @@ impl Site {
         }
     }
 
+    fn delete_bundles(&self) {
+        for host in [&self.host, "127.0.0.202", "127.0.0.203"] {
+            fs::remove_file(self.path(&format!("site/{host}.bundle"))).unwrap();
+        }
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.root.path().join(name)
     }
@@ -291,4 +297,39 @@ fn hosts_keep_their_numbers_and_no_number_is_added_twice() {
         site.init(&format!("--replace 127.0.0.{old}=127.0.0.{new}"));
         assert_eq!(site.bundle(&format!("127.0.0.{new}"))["has_returned"], has_returned);
     }
+}
+
+#[test]
+fn changes_are_installed_after_the_bundles_were_deleted() {
+    for site in of_both_versions() {
+        site.configure("election = \"2s\"\n");
+        site.delete_bundles();
+        site.init("--set admin-tls=no --set hold-max=20s --set tls-auth-clients= --rotate secret");
+        site.install("--replace");
+        let config = site.read("etc/quorate.toml");
+        for line in ["admin-tls = \"no\"", "hold-max = \"20s\"", "election = \"2s\""] {
+            assert!(config.contains(line), "{config}");
+        }
+        assert!(!config.contains("tls-auth-clients"), "{config}");
+        assert_eq!(site.read("etc/secret"), site.read("site/secret"));
+    }
+}
+
+#[test]
+fn a_setting_whose_earlier_value_is_unknown_is_not_ignored() {
+    let site = Site::installed().into_0_4_0();
+    for _ in 0..2 {
+        site.delete_bundles();
+        site.init("--set admin-tls=no");
+    }
+    site.rejects_install("--replace", "admin-tls (host: yes, bundle: no)");
+}
+
+#[test]
+fn an_edited_host_of_0_4_0_needs_replace_once() {
+    let site = Site::installed().into_0_4_0();
+    site.configure("election = \"2s\"\n");
+    site.rejects_install("", "differ from the bundle: election");
+    site.install("--replace");
+    assert!(site.install("").contains("own values of: election."));
 }
