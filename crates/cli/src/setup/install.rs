@@ -1,6 +1,5 @@
 //! `quorate install`: installs a bundle on its host, checks the host, and starts the service on request.
 
-use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{IsTerminal, Read};
 use std::os::unix::fs::{DirBuilderExt, chown};
@@ -13,7 +12,6 @@ use quorate_server::doctor::{Report, Severity, Status};
 use quorate_tls::Files;
 
 use super::bundle::{Bundle, CERTIFICATE, CONFIG, KEY, SHARED_FILES};
-use super::history::History;
 use super::installed::{Installed, RECORD, Record};
 use super::merge::{Merge, Merged, UPDATE_DIRECTORY};
 use super::site::Profile;
@@ -98,7 +96,10 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     if let Some(port) = args.spare_port {
         bundle.use_spare_port(port);
     }
-    let host = Installed::read(&dir)?;
+    let mut host = Installed::read(&dir)?;
+    if !args.certificates {
+        host.remove_invalid_lines();
+    }
     let merged = merge(args, &host, &bundle)?;
     let options = parse_file(CONFIG, &merged.config).map_err(usage)?;
     // The configuration comes last, so that an interrupted run can be repeated.
@@ -170,6 +171,10 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             format!("Installed node {} ({}) in {}.", options.node.unwrap_or(0), bundle.host, dir.display())
         }
     });
+    if !host.invalid_lines.is_empty() {
+        let numbers = Vec::from_iter(host.invalid_lines.keys().map(usize::to_string)).join(", ");
+        output::line(&format!("Left out the invalid lines of {CONFIG}.old: {numbers}."));
+    }
     report_kept(&merged.kept);
     if is_running && !changes.is_empty() && !has_changed(CONFIG) {
         service::load_credentials(is_packaged, has_changed(SECRET) || has_changed(ADMIN_TOKEN));
@@ -240,8 +245,7 @@ fn merge(args: &InstallArgs, host: &Installed, bundle: &Bundle) -> Result<Merged
              --overwrite admin-token"
         )));
     }
-    let blank =
-        Installed { dir: host.dir.clone(), config: None, files: BTreeMap::new(), record: History::default() };
+    let blank = Installed { dir: host.dir.clone(), ..Installed::default() };
     Merge { host: &blank, bundle, staged, overwrite, only_certificates }.run()
 }
 

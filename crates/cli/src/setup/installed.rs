@@ -13,9 +13,10 @@ use super::history::{History, Items, digest};
 use super::{ADMIN_TOKEN, SECRET, read_optional};
 use crate::exit::Failure;
 use crate::settings::{parse_file, toml_text};
-use crate::usage;
 
 pub(super) const RECORD: &str = "installed.json";
+/// A list may span several lines.
+const SETTING_LINES_MAX: usize = 32;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -23,6 +24,7 @@ pub(super) struct Record {
 }
 
 /// It holds secrets, so it has no `Debug`.
+#[derive(Default)]
 pub(super) struct Installed {
     pub(super) dir: PathBuf,
     /// `None` if the file is missing, or sets nothing, like the one that the packages install.
@@ -31,6 +33,8 @@ pub(super) struct Installed {
     pub(super) files: BTreeMap<&'static str, String>,
     /// Empty if version 0.4.0 has installed the host.
     pub(super) record: History,
+    /// The lines that [`Installed::remove_invalid_lines`] has taken out of `config`, by number.
+    pub(super) invalid_lines: BTreeMap<usize, String>,
 }
 
 impl Installed {
@@ -44,7 +48,26 @@ impl Installed {
         let record = read_optional(&path)?.map(|text| serde_json::from_str::<Record>(&text)).transpose();
         let record = record.with_context(|| format!("{} is corrupt; delete it", path.display()))?;
         let config = read_optional(&dir.join(CONFIG))?.filter(is_configured);
-        Ok(Installed { dir: dir.to_owned(), config, files, record: record.unwrap_or_default().history })
+        let record = record.unwrap_or_default().history;
+        Ok(Installed { dir: dir.to_owned(), config, files, record, invalid_lines: BTreeMap::new() })
+    }
+
+    /// Reduces a configuration that no node can read to its valid lines. The file does not change.
+    pub(super) fn remove_invalid_lines(&mut self) {
+        let Some(config) = self.config.as_ref().filter(|_| self.options().is_none()) else { return };
+        let lines: Vec<&str> = config.split_inclusive('\n').collect();
+        let (mut valid, mut at) = (String::new(), 0);
+        while at < lines.len() {
+            let ends = (at + 1..=lines.len()).take(SETTING_LINES_MAX);
+            let mut longer = ends.map(|end| (format!("{valid}{}", lines[at..end].concat()), end));
+            if let Some(found) = longer.find(|(text, _)| parse_file(CONFIG, text).is_ok()) {
+                (valid, at) = found;
+            } else {
+                self.invalid_lines.insert(at + 1, lines[at].to_owned());
+                at += 1;
+            }
+        }
+        self.config = Some(valid);
     }
 
     pub(super) fn options(&self) -> Option<ServeOptions> {
@@ -53,13 +76,9 @@ impl Installed {
 
     /// Returns the settings in the configuration file.
     pub(super) fn settings(&self) -> Result<Items, Failure> {
-        let table: toml::Table = self.config.as_deref().unwrap_or_default().parse().map_err(|_| {
-            let path = self.dir.join(CONFIG);
-            usage(format!(
-                "{} is not valid TOML; correct it, or move it away to take the bundle's",
-                path.display()
-            ))
-        })?;
+        let table = self.config.as_deref().unwrap_or_default().parse::<toml::Table>().ok();
+        let table =
+            table.with_context(|| format!("{} is not valid TOML", self.dir.join(CONFIG).display()))?;
         Ok(table.iter().filter_map(|(name, value)| Some((name.clone(), toml_text(value)?))).collect())
     }
 

@@ -57,7 +57,8 @@ impl Merge<'_> {
 
         let names: BTreeSet<&String> =
             present.keys().chain(wanted.keys()).chain(host.record.names()).collect();
-        if let Some(name) = self.overwrite.iter().find(|name| !names.contains(name)) {
+        let is_invalid = |name: &str| host.invalid_lines.values().any(|line| line.contains(name));
+        if let Some(name) = self.overwrite.iter().find(|name| !names.contains(name) && !is_invalid(name)) {
             return Err(usage(format!(
                 "--overwrite {name}: neither this host nor the bundle has such a setting or file"
             )));
@@ -102,7 +103,9 @@ impl Merge<'_> {
     fn who_changed(&self, name: &str, present: &Items, new: Option<&str>) -> Result<Changed, Failure> {
         let (record, history) = (&self.host.record, &self.bundle.history);
         let old = present.get(name).map(String::as_str);
-        if self.overwrite.iter().any(|named| named == name) || is_file(name) && old.is_none() {
+        // An invalid line may have been meant for any missing setting.
+        let is_lost = old.is_none() && (is_file(name) || !self.host.invalid_lines.is_empty());
+        if is_lost || self.overwrite.iter().any(|named| named == name) {
             return Ok(Changed::Bundle);
         }
         let base = record.latest(name).or(self.host.has_recorded_settings().then_some(None));

@@ -333,3 +333,29 @@ fn an_edited_host_of_0_4_0_needs_replace_once() {
     site.install("--replace");
     assert!(site.install("").contains("own values of: election."));
 }
+
+#[test]
+fn a_bundle_repairs_a_mistyped_configuration_and_keeps_the_valid_lines() {
+    for has_record in [true, false] {
+        let site = Site::installed();
+        site.configure("sentinel-names = [\n  \"own\",\n]\n");
+        let intact = site.read("etc/quorate.toml");
+        for (typo, flags) in [
+            ("peer-tls = \"yes", ""),
+            ("peer-tls = \"yse\"", ""),
+            ("peer-tsl = \"yes\"", ""),
+            ("peer-tsl = \"yes\"", "--overwrite peer-tsl"),
+            ("peer-tls = \"yes\"\npeer-tls = \"no\"", ""),
+        ] {
+            if !has_record {
+                fs::remove_file(site.path("etc/installed.json")).unwrap();
+            }
+            let mistyped = intact.replace("peer-tls = \"yes\"", typo);
+            site.write("etc/quorate.toml", &mistyped);
+            site.rejects_install("", "pass --replace");
+            assert!(site.install(&format!("--replace {flags}")).contains("invalid lines"));
+            assert_eq!(site.read("etc/quorate.toml").parse::<toml::Table>(), intact.parse(), "{typo}");
+            assert_eq!(site.read("etc/quorate.toml.old"), mistyped);
+        }
+    }
+}
