@@ -39,8 +39,17 @@ pub(super) fn has_the_name_of_hsts_redis() -> bool {
     Path::new(HSTS_DROP_IN).exists()
 }
 
+fn has_hsts_alias() -> bool {
+    fs::read_link(HSTS_UNIT).is_ok_and(|target| target.ends_with(format!("{UNIT}.service")))
+}
+
 /// Makes `asperaredisd` an alias of the service, because the scripts of HSTS use that name.
+///
+/// The service stops first: systemd can lose track of a running service whose names change.
 pub(super) fn take_the_name_of_hsts_redis() -> Result<(), Failure> {
+    if !has_hsts_alias() {
+        systemctl(&["stop", UNIT])?;
+    }
     // The alias is a link in this place. It overrides a unit in /lib.
     if fs::symlink_metadata(HSTS_UNIT).is_ok_and(|found| found.is_file()) {
         fs::rename(HSTS_UNIT, HSTS_UNIT_KEPT).with_context(|| format!("cannot rename {HSTS_UNIT}"))?;
@@ -59,7 +68,10 @@ pub(super) fn take_the_name_of_hsts_redis() -> Result<(), Failure> {
 
 /// Undoes [`take_the_name_of_hsts_redis`]. While the node is on a spare port, `asperaredisd` must mean IBM's Redis.
 pub(super) fn return_the_name_of_hsts_redis() -> Result<(), Failure> {
-    let is_alias = fs::read_link(HSTS_UNIT).is_ok_and(|target| target.ends_with(format!("{UNIT}.service")));
+    let is_alias = has_hsts_alias();
+    if is_alias {
+        systemctl(&["stop", UNIT])?;
+    }
     let has_drop_in = Path::new(HSTS_DROP_IN).exists();
     for (path, exists) in [(HSTS_UNIT, is_alias), (HSTS_DROP_IN, has_drop_in)] {
         if exists {
