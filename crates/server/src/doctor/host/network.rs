@@ -77,7 +77,11 @@ fn check_socket_path(path: &Path) -> io::Result<()> {
         return Err(io::Error::new(ErrorKind::AlreadyExists, "the path exists and is not a socket"));
     }
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    Ok(rustix::fs::access(dir, rustix::fs::Access::WRITE_OK)?)
+    match rustix::fs::access(dir, rustix::fs::Access::WRITE_OK) {
+        // A supervisor creates its runtime directory only when the service starts.
+        Err(rustix::io::Errno::NOENT) if dir.starts_with("/run") || dir.starts_with("/var/run") => Ok(()),
+        result => Ok(result?),
+    }
 }
 
 fn unavailable(name: &str, address: &str, error: &io::Error) -> Finding {
