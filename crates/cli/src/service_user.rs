@@ -75,7 +75,7 @@ fn owner(data_dir: &Path, has_unit: bool) -> Option<Account> {
     is_service.then(|| Account::find(&name).unwrap_or(Account { name, uid, groups: vec![found.gid()] }))
 }
 
-fn printed_by(program: &str, arguments: &[&str]) -> Option<String> {
+pub(crate) fn printed_by(program: &str, arguments: &[&str]) -> Option<String> {
     String::from_utf8(Command::new(program).args(arguments).output().ok()?.stdout).ok()
 }
 

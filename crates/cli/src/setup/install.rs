@@ -1,29 +1,29 @@
-//! `quorate install`: installs a bundle on its host, checks the host, and starts the service on request.
+//! `quorate install`: checks a host, installs its bundle, and starts the service on request.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::File;
 use std::io::{IsTerminal, Read};
-use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use clap::Args;
-use quorate_server::doctor::{Report, Severity, Status};
+use quorate_server::ServeOptions;
 use quorate_tls::Files;
 
 use super::bundle::{Bundle, CERTIFICATE, CONFIG, KEY, SHARED_FILES};
+use super::directories::NewDirectories;
 use super::installed::{Installed, RECORD, Record};
 use super::merge::{Merge, Merged, UPDATE_DIRECTORY};
+use super::sandbox::{DROP_IN, STATE_DIRECTORY, Sandbox};
 use super::site::Profile;
 use super::{
-    ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, read_optional, rejected, service, write_private,
+    ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, preflight, read_optional, rejected, service, write_private,
     write_temporary,
 };
 use crate::account::{Account, SERVICE_USER};
 use crate::exit::{Failure, in_one_line};
 use crate::local_node::{LocalNode, PACKAGED_CONFIG};
 use crate::settings::parse_file;
-use crate::{doctor, output, usage};
+use crate::{output, usage};
 
 const BUNDLE_BYTES_MAX: u64 = 4 << 20;
 
@@ -100,8 +100,15 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     if !args.certificates {
         host.remove_invalid_lines();
     }
-    let merged = merge(args, &host, &bundle)?;
+    let staged = stage(bundle.files())?;
+    let is_same_cluster = host.is_of_cluster(&bundle, staged.path());
+    let merged = merge(args, &host, &bundle, staged.path(), is_same_cluster)?;
+    drop(staged);
     let options = parse_file(CONFIG, &merged.config).map_err(usage)?;
+    if is_same_cluster && !args.certificates {
+        let working_dir = Path::new(if is_packaged { STATE_DIRECTORY } else { "" });
+        preflight::check_data_dir(&host, &options.data_dir, working_dir, &args.overwrite)?;
+    }
     // The configuration comes last, so that an interrupted run can be repeated.
     let files = merged.files.iter().map(|(name, text)| (*name, text.as_str()));
     let changes = changes(&dir, &Vec::from_iter(files.chain([(CONFIG, merged.config.as_str())])))?;
@@ -162,10 +169,12 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             merged.kept.join(", ")
         )));
     }
-    create_dir(&dir, 0o750, None, group)?;
-    create_dir(&options.data_dir, 0o700, account.as_ref().map(|account| account.uid), group)?;
+    report_kept(&merged.kept);
+    let needs_no_restart = is_running && !changes.is_empty() && !has_changed(CONFIG);
+    let has_new_sandbox = !needs_no_restart && prepare_host(&dir, &changes, &options, account.as_ref())?;
     write(&replaced)?;
     output::line(&match changes.is_empty() {
+        true if has_new_sandbox => format!("This bundle is already installed in {}.", dir.display()),
         true => format!("This bundle is already installed in {}. No file was changed.", dir.display()),
         false => {
             format!("Installed node {} ({}) in {}.", options.node.unwrap_or(0), bundle.host, dir.display())
@@ -175,13 +184,11 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
         let numbers = Vec::from_iter(host.invalid_lines.keys().map(usize::to_string)).join(", ");
         output::line(&format!("Left out the invalid lines of {CONFIG}.old: {numbers}."));
     }
-    report_kept(&merged.kept);
-    if is_running && !changes.is_empty() && !has_changed(CONFIG) {
+    if needs_no_restart {
         service::load_credentials(is_packaged, has_changed(SECRET) || has_changed(ADMIN_TOKEN));
         output::line("The running node needs no restart.");
         return Ok(());
     }
-    check_host(&config, account.as_ref())?;
     if args.start {
         match (bundle.profile, args.spare_port) {
             (Profile::Hsts, None) => service::take_the_name_of_hsts_redis()?,
@@ -192,7 +199,7 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             service::request_admission(&options, &dir);
         }
         service::start(&config, &options)
-    } else if is_running && has_changed(CONFIG) {
+    } else if is_running && (has_changed(CONFIG) || has_new_sandbox) {
         service::load_credentials(is_packaged, has_changed(SECRET) || has_changed(ADMIN_TOKEN));
         let how = if is_packaged { "run this command again with --start" } else { "restart it" };
         output::line(&format!("The running node still has its old settings. To apply the new ones, {how}."));
@@ -209,12 +216,50 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     }
 }
 
+/// Checks the host. Only if it passes, it gets the node's directories and the unit's drop-in. Returns whether the
+/// drop-in has changed.
+fn prepare_host(
+    dir: &Path,
+    changes: &[Change<'_>],
+    options: &ServeOptions,
+    account: Option<&Account>,
+) -> Result<bool, Failure> {
+    let (owner, group) = account.map(|account| (account.uid, account.groups[0])).unzip();
+    let has_unit =
+        dir.join(CONFIG) == Path::new(PACKAGED_CONFIG) && Path::new("/etc/systemd/system").is_dir();
+    let sandbox = has_unit.then(|| Sandbox::of(options)).transpose()?;
+    let mut created = NewDirectories::default();
+    created.create(dir, 0o750, None, group)?;
+    created.create(&options.data_dir, 0o700, owner, group)?;
+    for (path, mode) in sandbox.iter().flat_map(|sandbox| &sandbox.directories) {
+        // The host check decides whether the node can start without it.
+        if let Err(error) = created.create(path, *mode, owner, group) {
+            output::line(&format!("Warning: {}.", in_one_line(&error)));
+        }
+    }
+    let changed = Vec::from_iter(changes.iter().map(|change| (change.name, change.new)));
+    preflight::check_host(dir, &changed, options, account)?;
+    let has_changed = sandbox.as_ref().map_or(Ok(false), Sandbox::install)?;
+    created.keep();
+    if has_changed {
+        service::reload_units();
+        output::line(&format!("Updated the paths that the service may use, in {DROP_IN}."));
+    }
+    if has_unit {
+        service::warn_if_archive_is_required(options);
+    }
+    Ok(has_changed)
+}
+
 /// Returns the files that the host will have. Those of another cluster, or without a bundle, are all replaced.
-fn merge(args: &InstallArgs, host: &Installed, bundle: &Bundle) -> Result<Merged, Failure> {
+fn merge(
+    args: &InstallArgs,
+    host: &Installed,
+    bundle: &Bundle,
+    staged: &Path,
+    is_same_cluster: bool,
+) -> Result<Merged, Failure> {
     let (_, options) = bundle.config(&host.dir)?;
-    let staged = stage(bundle.files())?;
-    let staged = staged.path();
-    let is_same_cluster = host.is_of_cluster(bundle, staged);
     let has_data = quorate_engine::belongs_to_cluster(&options.data_dir).unwrap_or(false);
     let uses_own_certificate =
         host.options().and_then(|own| own.tls_cert_file) == Some(host.dir.join(CERTIFICATE));
@@ -338,41 +383,4 @@ fn apply(dir: &Path, changes: &[Change<'_>], kept: &[&str], group: Option<u32>) 
         write_private(&dir.join(name), new, group)?;
     }
     Ok(())
-}
-
-/// Creates a directory, unless it exists. Missing parents are open to everyone.
-fn create_dir(dir: &Path, mode: u32, owner: Option<u32>, group: Option<u32>) -> Result<(), Failure> {
-    let create = || {
-        dir.parent().map_or(Ok(()), fs::create_dir_all)?;
-        DirBuilder::new().mode(mode).create(dir)?;
-        // The umask may have removed the group's rights.
-        fs::set_permissions(dir, std::os::unix::fs::PermissionsExt::from_mode(mode))?;
-        chown(dir, owner, group)
-    };
-    if !dir.exists() {
-        create().with_context(|| format!("cannot create {}", dir.display()))?;
-    }
-    Ok(())
-}
-
-/// Runs the host check in another process, which can give up root's rights.
-fn check_host(config: &Path, account: Option<&Account>) -> Result<(), Failure> {
-    let mut command = Command::new(std::env::current_exe().context("cannot find this program")?);
-    command.args(["doctor", "--json", "--config"]).arg(config);
-    command.args(account.iter().flat_map(|account| ["--run-as", &account.name]));
-    let printed = command.output().context("cannot run the host check")?.stdout;
-    let mut report: Report = serde_json::from_slice(&printed)
-        .map_err(|_| anyhow!("the host check has failed: {}", String::from_utf8_lossy(&printed).trim()))?;
-    report.findings.retain(|finding| finding.severity != Severity::Info);
-    output::text(&doctor::format(&report));
-    if report.status != Status::Critical {
-        return Ok(());
-    }
-    let is_port_taken = report.findings.iter().any(|finding| finding.id == "port-unavailable");
-    let hint = if is_port_taken {
-        "; to start beside a Redis that holds the port, add --replace --spare-port PORT"
-    } else {
-        ""
-    };
-    Err(anyhow!("the files are installed, but the node cannot start; fix the findings, and run this command again{hint}").into())
 }

@@ -1,7 +1,7 @@
 //! `quorate init` and `quorate install`: a cluster with a password and TLS, from its host names.
 //!
 //! ```text
-//! init ──► the operator's directory ──► HOST.bundle ──ssh──► install ──► /etc/quorate, the host check, systemd
+//! init ──► the operator's directory ──► HOST.bundle ──ssh──► install ──► the host check, /etc/quorate, systemd
 //!   ▲                                                                          │
 //!   └──────────────────────── init --from ◄──ssh── install --print-bundle ◄────┘
 //! ```
@@ -12,13 +12,17 @@
 mod bundle;
 mod capture;
 mod changes;
+mod directories;
 mod history;
 mod hosts;
 pub(crate) mod init;
 pub(crate) mod install;
 mod installed;
 mod merge;
+mod mounts;
+mod preflight;
 mod rotation;
+mod sandbox;
 mod service;
 mod site;
 mod steps;
@@ -44,12 +48,19 @@ fn rejected(why: String) -> Failure {
 
 /// Replaces a file atomically and durably. It is private to its owner, and readable for `group` if there is one.
 fn write_private(path: &Path, text: &str, group: Option<u32>) -> anyhow::Result<()> {
+    write_atomically(path, text, if group.is_some() { 0o640 } else { 0o600 }, group)
+}
+
+fn write_atomically(path: &Path, text: &str, mode: u32, group: Option<u32>) -> anyhow::Result<()> {
     let write = || -> io::Result<()> {
         let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
         let mut file = tempfile::NamedTempFile::new_in(dir)?;
         if group.is_some() {
             fchown(file.as_file(), None, group)?;
-            file.as_file().set_permissions(fs::Permissions::from_mode(0o640))?;
+        }
+        // The file starts with this mode, and some file systems reject any change.
+        if mode != 0o600 {
+            file.as_file().set_permissions(fs::Permissions::from_mode(mode))?;
         }
         file.write_all(text.as_bytes())?;
         file.as_file().sync_all()?;

@@ -14,12 +14,13 @@ use quorate_settings::HostPort;
 use serde_json::json;
 
 use super::bundle::FILE_SETTINGS;
-use super::{ADMIN_TOKEN, CA_CERTIFICATE};
+use super::{ADMIN_TOKEN, CA_CERTIFICATE, sandbox};
 use crate::credentials::Credentials;
 use crate::endpoint::Endpoint;
 use crate::exit::{Code, Failure};
 use crate::http::AdminClient;
 use crate::local_node::LocalNode;
+use crate::service_user::printed_by;
 use crate::tls::TlsArgs;
 use crate::{output, url};
 
@@ -89,10 +90,31 @@ pub(super) fn return_the_name_of_hsts_redis() -> Result<(), Failure> {
     Ok(())
 }
 
+/// Makes systemd read a changed drop-in. If it does not run, as while an image is built, it reads the file at its start.
+pub(super) fn reload_units() {
+    let _ = systemctl(&["daemon-reload"]);
+}
+
+/// Names a line of the operator's own drop-ins with which systemd does not start the service while the archive is missing.
+pub(super) fn warn_if_archive_is_required(options: &ServeOptions) {
+    let Some(archive) = sandbox::directory(options.archive.as_deref()) else { return };
+    let listed =
+        printed_by("systemctl", &["show", "--value", "--property=ReadWritePaths", UNIT]).unwrap_or_default();
+    if let Some(path) = listed.split_whitespace().find(|path| archive == Path::new(path)) {
+        output::line(&format!(
+            "Warning: with ReadWritePaths={path}, the service cannot start while the archive is missing. It does not \
+             need that line: remove it with `systemctl edit quorate`."
+        ));
+    }
+}
+
 /// Starts the service. A running node is restarted only if it has not read its current files.
 pub(super) fn start(config: &Path, options: &ServeOptions) -> Result<(), Failure> {
     let modified = |path: &Path| fs::metadata(path).and_then(|found| found.modified()).ok();
-    let files = FILE_SETTINGS.iter().map(|(_, name)| config.with_file_name(name)).chain([config.to_owned()]);
+    let files = FILE_SETTINGS
+        .iter()
+        .map(|(_, name)| config.with_file_name(name))
+        .chain([config.to_owned(), sandbox::DROP_IN.into()]);
     // A node writes its process id to this file when it starts.
     let started: Option<SystemTime> = modified(&options.data_dir.join("lock"));
     let is_outdated = files.filter_map(|file| modified(&file)).max() >= started;

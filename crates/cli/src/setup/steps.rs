@@ -54,6 +54,10 @@ pub(super) fn after_change(args: &InitArgs, site: &Site, before: &Site, written:
         .iter()
         .copied()
         .partition(|host| Some(*host) == renamed || site.settings_of(host) != before.settings_of(host));
+    if site.settings.get("data-dir") != before.settings.get("data-dir") {
+        text += "\nBefore each host's installation, stop its node and move its data to the new data-dir. See \
+                 \"Move the data\" in deploy.md.\n";
+    }
     if !restarted.is_empty() {
         let what = if site.settings == before.settings { "update `peers`" } else { "apply the settings" };
         let commands = install(args, &restarted, "--replace --start");

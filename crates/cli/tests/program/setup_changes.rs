@@ -1,12 +1,16 @@
 //! Later changes with `quorate init` and `quorate install`, on files alone. `tests/docs/procedures` runs them on hosts.
 
 use std::fs;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use quorate_testkit::process::free_ports;
+use quorate_testkit::{Outcome, Running, wait_until};
 use serde_json::Value;
 
 use crate::setup::{bundle, changes_nothing, succeeds};
+use crate::{quorate, run_quorate};
 
 const TOKEN: &str = "a-token-that-was-set-by-hand\n";
 
@@ -358,4 +362,71 @@ fn a_bundle_repairs_a_mistyped_configuration_and_keeps_the_valid_lines() {
             assert_eq!(site.read("etc/quorate.toml.old"), mistyped);
         }
     }
+}
+
+#[test]
+fn an_installation_that_fails_the_host_check_changes_nothing() {
+    let (site, taken) = (Site::installed(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let fails = || {
+        changes_nothing(
+            site.root.path(),
+            &site.install_line(&site.own_bundle(), "--replace"),
+            1,
+            "cannot start",
+        );
+        assert!(!site.path("new").exists());
+    };
+    site.init(&format!("--renew --set data-dir={}", site.path("new/data").display()));
+    for (name, value) in [
+        ("probe-bind", taken.local_addr().unwrap().to_string()),
+        ("users-file", site.path("missing").display().to_string()),
+        ("unixsocket", site.path("missing/socket").display().to_string()),
+    ] {
+        site.init(&format!("--set {name}={value}"));
+        fails();
+        fs::rename(site.path("etc"), site.path("kept")).unwrap();
+        fails();
+        assert!(!site.path("etc").exists());
+        fs::rename(site.path("kept"), site.path("etc")).unwrap();
+        site.init(&format!("--set {name}="));
+    }
+    // The node has never run, so it has no data to move. systemd creates the directory of this socket.
+    site.init("--set unixsocket=/run/quorate-never-created/socket");
+    site.install("--replace");
+    assert!(site.path("new/data").is_dir());
+}
+
+#[test]
+fn a_new_data_dir_needs_the_data() {
+    let site = Site::installed();
+    let move_to = |name: &str| site.init(&format!("--set data-dir={}", site.path(name).display()));
+    site.init("--remove 127.0.0.202 127.0.0.203 --set segment-bytes=1mb");
+    site.install("--replace");
+    let command = |line: &str| {
+        let mut command = quorate(line);
+        command.env("QUORATE_CONFIG", site.path("etc/quorate.toml"));
+        command
+    };
+    let node = Running::start(command("serve").stderr(Stdio::null()));
+    wait_until("the node is ready", || Outcome::of(&mut command("health")).code == 0);
+    assert!(move_to("fast").contains("move its data"));
+    run_quorate(&site.install_line(&site.own_bundle(), "--replace"))
+        .expect(3, "still runs on the old directory");
+    drop(node);
+
+    let config = site.read("etc/quorate.toml");
+    for text in ["", &config.replace("data-dir", "data-dri"), &config.replace("/data\"", "/fast\""), &config]
+    {
+        site.write("etc/quorate.toml", text);
+        site.rejects_install("--replace --overwrite data-dir", "does not hold this node's data");
+    }
+    fs::rename(site.path("data"), site.path("elsewhere")).unwrap();
+    site.rejects_install("--replace", "neither holds this node's data");
+    fs::rename(site.path("elsewhere"), site.path("fast")).unwrap();
+    site.install("--replace");
+
+    // A lost disk is replaced by an empty one.
+    move_to("spare");
+    fs::remove_dir_all(site.path("fast")).unwrap();
+    site.install("--replace --overwrite data-dir");
 }
