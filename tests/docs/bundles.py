@@ -7,7 +7,7 @@ import re
 
 from hosts import ADDRESSES, Failed
 from pages import Block, Wrong
-from stories import THREE, Reader
+from stories import SERVING, THREE, Reader
 
 # The sections of other pages that continue in the directory of `quorate init`, in the order of this story.
 LATER_TASKS = (
@@ -113,6 +113,23 @@ def new_cluster(reader: Reader):
     a.sh(f'[ "$(cat /var/lib/quorate/lock)" = "{pid}" ]; quorate doctor')
 
 
+def move_the_data(reader: Reader) -> None:
+    site, here, members = reader.site, reader.site["here"], tuple("abdef")
+    announce, move = reader.take("Move the data")
+    reader.everywhere(members, "mkdir -p /srv/fast")
+    reader.type(announce, here)
+    changes_nothing(reader, move.lines()[-1], "still runs on the old directory")
+    reader.at = str(move)
+    for name in members:
+        here.sh(move.text.replace("a.example", f"{name}.example"))
+    for name in members:
+        site[name].end()
+    for name in members:
+        site[name].boot()
+    has_data = 'redis-cli -a "$(cat /etc/quorate/password)" GET greeting | grep -x hello'
+    reader.everywhere(members, f"{SERVING}; {has_data}; [ ! -e /var/lib/quorate/log ]")
+
+
 def start_redis_with_sentinel(reader: Reader):
     master = ADDRESSES["a"]
     for name in THREE:
@@ -182,6 +199,7 @@ def from_redis_and_back(reader: Reader):
 
 def deploy(reader: Reader):
     new_cluster(reader)
+    move_the_data(reader)
     reader.site.clear()
     from_redis_and_back(reader)
     # `manual.Cluster` runs these.

@@ -2,6 +2,7 @@
 
 A host sees the files of this machine and the installed package, and what it writes is its own: an overlay on memory, which
 goes with the namespaces that the suite runs in. Names resolve in all hosts alike, and nothing leads out of them.
+Each host except the operator's machine boots systemd, so its node runs under the packaged unit.
 """
 
 import contextlib
@@ -17,6 +18,7 @@ import subprocess
 import termios
 import time
 
+import systemd
 from harness import Failed
 
 NAMES = {
@@ -32,6 +34,8 @@ NAMES = {
 ADDRESSES = {name: f"10.9.0.{number}" for number, name in enumerate(NAMES, 1)}
 # Each host has a second name, which ends in this.
 RENAMED = "-new"
+# It runs no service, and shares the suite's processes, so that its `ssh` can enter the other hosts.
+OPERATOR = "here"
 ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME": "/root",
@@ -88,6 +92,17 @@ class Host:
         run("ip", "link", "set", cable, "master", "site", "up")
         for command in ("link set lo up", "link set eth0 up", f"addr add {ADDRESSES[name]}/24 dev eth0"):
             run("ip", "-n", name, *command.split())
+        self.systemd: systemd.Systemd | None = None
+        if name != OPERATOR:
+            # What the suite mounts below the root appears on the host.
+            run("mount", "--make-shared", self.root)
+            self.boot()
+
+    def boot(self) -> None:
+        """Starts systemd, and with it the enabled services."""
+        self.systemd = systemd.Systemd(self.name, self.root, ENVIRONMENT)
+        (self.folder / "pid").write_text(str(self.systemd.pid))
+        self.sh("until systemctl is-active multi-user.target; do sleep 0.05; done")
 
     def path(self, path: str) -> pathlib.Path:
         """Where a file of the host is on this machine."""
@@ -100,6 +115,8 @@ class Host:
 
     def command(self, script: str) -> list[str]:
         inside = ["nsenter", f"--net=/run/netns/{self.name}", "chroot", str(self.root)]
+        if self.systemd:
+            inside = ["nsenter", f"--target={self.systemd.pid}", "--net", "--mount", "--pid", "--uts"]
         return [*inside, "/bin/bash", "-euo", "pipefail", "-c", f"cd /root\n{script}"]
 
     def sh(self, script: str, **environment: str) -> str:
@@ -135,6 +152,10 @@ class Host:
 
     def end(self):
         """Ends all that runs here, at once."""
+        if self.systemd:
+            self.systemd.kill()
+            self.systemd = None
+            (self.folder / "pid").unlink()
         for process in pathlib.Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
                 if os.readlink(process / "root") == str(self.root):
@@ -176,6 +197,7 @@ class Site:
         # Else the index of all manual pages is made again.
         (root / "var/lib/man-db/auto-update").unlink(missing_ok=True)
         run("chroot", root, "dpkg", "-i", "/tmp/quorate.deb")
+        systemd.prepare(root)
         for stand_in in STAND_INS.iterdir():
             shutil.copy(stand_in, root / "usr/local/bin" / stand_in.name)
         names = [f"{ADDRESSES[name]} {names}\n" for name, names in NAMES.items()]

@@ -14,6 +14,7 @@ from stories import SERVING, THREE, Reader
 
 DEPLOY = "docs/deploy.md"
 CONFIG = "/etc/quorate/quorate.toml"
+OVERRIDE = "/etc/systemd/system/quorate.service.d/override.conf"
 # Settings that the pages after deploy.md assume.
 REMOTE_ACCESS = """
 admin-bind = "0.0.0.0:8379"
@@ -180,6 +181,10 @@ def backup(reader: Reader, cluster: Cluster):
     has_data = f"{SERVING}; redis-cli GET greeting | grep -x backed-up"
     cluster.discard()
     reader.everywhere(THREE, f"install -d -m 700 -o quorate -g quorate {ARCHIVE}")
+    for name in THREE:
+        # As "systemd" in deploy.md says for a manual set-up.
+        site[name].write(OVERRIDE, f"[Service]\nReadWritePaths=-{ARCHIVE}\n")
+        site[name].sh("systemctl daemon-reload")
     with shared(site, ARCHIVE):
         (archive,) = reader.take("Continuous backup")
         reader.at = str(archive)

@@ -190,7 +190,8 @@ class Year:
         # The old host is repaired and emptied, and boots while its replacement is down.
         self.host(new).sh("systemctl stop quorate")
         self.host(others[0]).sh("until (quorate doctor || true) | grep node-unreachable; do sleep 0.3; done")
-        self.host(old).sh("rm -r /var/lib/quorate /run/quorate.service.pid; systemctl start quorate")
+        self.host(old).sh("rm -r /var/lib/quorate")
+        self.host(old).boot()
         self.host(old).sh("until (quorate health 2>&1 || true) | grep 'was replaced by node'; do sleep 0.2; done")
         self.host(new).sh(f"systemctl start quorate; {SERVING}")
         self.voters.append(new)

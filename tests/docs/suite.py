@@ -11,6 +11,7 @@ import manual
 import pages
 import procedures
 import stories
+import unit
 from hosts import Failed, Site
 
 REPOSITORY = pathlib.Path(__file__).resolve().parent.parent.parent
@@ -25,6 +26,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, action="append", default=[])
     parser.add_argument("--steps", type=int, default=12)
     parser.add_argument("--set-up-by", type=pathlib.Path)
+    parser.add_argument("--unit", nargs="*", choices=unit.TESTS)
     parser.add_argument("pages", nargs="*", metavar="PAGE")
     args = parser.parse_args()
     paths = [*REPOSITORY.glob("*.md"), *REPOSITORY.glob("docs/**/*.md")]
@@ -43,6 +45,8 @@ def main() -> int:
         raise pages.Wrong("not-run.toml names what the documentation does not have:\n  " + "\n  ".join(stale))
 
     site = Site(args.package, args.work)
+    if args.unit is not None:
+        return 0 if unit.run(site, args.unit) else 1
     if args.seed:
         results = [procedures.run(site, found, seed, args.steps, args.set_up_by) for seed in args.seed]
         return 0 if all(results) else 1

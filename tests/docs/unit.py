@@ -1,0 +1,181 @@
+"""Tests of the packaged unit with the drop-ins of `quorate install`. Each gets a fresh host, for a cluster of one."""
+
+import shlex
+import time
+
+from hosts import Failed, Host, Site
+from manual import OVERRIDE
+from stories import SERVING
+
+INSTALL = "quorate install --replace --start quorate-cluster/a.example.bundle"
+DROP_IN = "/etc/systemd/system/quorate.service.d/10-paths.conf"
+PID = "systemctl show --value --property MainPID quorate"
+OWN_DIRECTORY = "install -d -o quorate -g quorate"
+# A share whose server fails every request, once the descriptor is closed. Until then, every request hangs.
+DEAD_SHARE = "exec 9<>/dev/fuse; mount -i -t fuse -o fd=9,rootmode=40000,user_id=0,group_id=0,allow_other dead"
+
+
+def flags(settings: dict[str, str]) -> str:
+    return shlex.join(f"--set={name}={value}" for name, value in settings.items())
+
+
+def deploy(host: Host, settings: dict[str, str]) -> str:
+    common = {"segment-bytes": "1mb", "archive-interval": "100ms"}
+    return host.sh(f"quorate init a.example --no-password {flags(common | settings)}; {INSTALL}")
+
+
+def expect_archived(host: Host, archive: str, key: str) -> None:
+    history = f"quorate history {key} --archive {shlex.quote(archive)}"
+    host.sh(f"{SERVING}; redis-cli SET {key} 1; until {history} | grep -w SET; do sleep 0.3; done")
+
+
+def expect_failure(host: Host, command: str, message: str) -> None:
+    host.sh(f"if {command} > said 2>&1; then false; fi; cat said; grep -q {shlex.quote(message)} said")
+
+
+def expect_read_only(host: Host, directory: str) -> None:
+    expect_failure(host, f"nsenter --mount --target $({PID}) touch {directory}/file", "Read-only file system")
+
+
+def reboot(host: Host) -> None:
+    host.end()
+    host.boot()
+
+
+def configured_paths(host: Host) -> None:
+    archive, socket = '/srv/100% "safe"/archive', "/var/run/quorate/redis.sock"
+    host.sh(f"{OWN_DIRECTORY} \"$(dirname '{archive}')\" /srv/other /opt/volume; ln -s ../opt/volume /srv/link")
+    paths = {"data-dir": "/srv/link/data", "archive": archive, "rdb-file": "/var/lib/dumps/dump.rdb"}
+    deploy(host, paths | {"unixsocket": socket, "unixsocketperm": "777"})
+    host.sh(f"pid=$({PID}); {INSTALL} | grep 'No file was changed'; [ $pid = $({PID}) ]")
+    reboot(host)
+    expect_archived(host, archive, "key")
+    host.sh(f"runuser -u nobody -- redis-cli -s {socket} SAVE; [ -s /var/lib/dumps/dump.rdb ]")
+    for directory in ("/srv/other", "/var/lib", "/etc/quorate"):
+        expect_read_only(host, directory)
+
+
+def hidden_paths(host: Host) -> None:
+    host.write("/home/admin/cluster.conf", "maxmemory 77000000\n")
+    paths = {"cluster-settings-file": "/home/admin/cluster.conf", "rdb-file": "/home/dumps/dump.rdb"}
+    paths["unixsocket"] = "/tmp/redis.sock"
+    deploy(host, paths)
+    host.sh("redis-cli -s /tmp/redis.sock CONFIG GET maxmemory | grep -x 77000000")
+    host.sh("redis-cli SAVE; [ -s /home/dumps/dump.rdb ]")
+    expect_read_only(host, "/home/admin")
+    host.sh(f"quorate init {flags(dict.fromkeys(paths, ''))}; {INSTALL}; [ ! -e {DROP_IN} ]")
+    expect_failure(host, f"nsenter --mount --target $({PID}) ls /home/admin", "No such file")
+
+
+def socket_beside_other_files(host: Host) -> None:
+    host.sh("install -d -m 770 -g quorate /run/app; touch /run/app/other")
+    deploy(host, {"unixsocket": "/run/app/redis.sock"})
+    host.sh("redis-cli -s /run/app/redis.sock PING; systemctl stop quorate")
+    host.sh("[ -e /run/app/other ]; [ $(stat -c %U:%a /run/app) = root:770 ]")
+
+
+def rdb_file_keeps_its_group(host: Host) -> None:
+    file = "/var/lib/quorate/dump.rdb"
+    host.sh("usermod --append --groups backup quorate")
+    deploy(host, {"rdb-file": file})
+    host.sh(f"redis-cli SAVE; chgrp backup {file}; chmod 640 {file}; redis-cli SAVE")
+    host.sh(f"[ $(stat -c %G:%a {file}) = backup:640 ]")
+
+
+def missing_share(host: Host) -> None:
+    archive, mount = "/mnt/backup/quorate", "mount --bind /srv/share /mnt/backup"
+    host.sh(f"{OWN_DIRECTORY} /srv/share/quorate; mkdir /mnt/backup; {mount}")
+    deploy(host, {"archive": archive})
+    expect_archived(host, archive, "before")
+    reboot(host)
+    host.sh(f"{SERVING}; {INSTALL}; [ ! -e {archive} ]; {mount}")
+    expect_archived(host, archive, "after")
+    host.write(OVERRIDE, f"[Service]\nReadWritePaths={archive}\n")
+    host.sh(f"systemctl daemon-reload; {INSTALL} | grep 'cannot start while the archive is missing'")
+
+
+def failing_share(host: Host, point: str = "/mnt/backup") -> None:
+    archive, mount = f"{point}/quorate", f"mount --bind /srv/share {point}"
+    host.write("/etc/fstab", f"files.example:/backup {point} nfs nofail 0 0\n")
+    host.sh(f"{OWN_DIRECTORY} /srv/share/quorate; mkdir -p {point}; {mount}")
+    deploy(host, {"archive": archive, "restore-from": archive, "rdb-file": f"{archive}/dump.rdb"})
+    expect_archived(host, archive, "before")
+    for key, close in (("failed", "exec 9>&-"), ("hung", "true")):
+        host.sh(f"systemctl stop quorate; umount {point}; {DEAD_SHARE} {point}; {close}; {INSTALL}; redis-cli SET k v")
+        host.sh(f"umount --lazy {point}; {mount}; redis-cli SAVE")
+        expect_archived(host, archive, key)
+    expect_read_only(host, "/etc/quorate")
+
+
+def failing_share_below_the_root(host: Host) -> None:
+    failing_share(host, "/backup")
+
+
+def late_data_volume(host: Host) -> None:
+    host.write("/etc/fstab", "/srv/disk /srv/fast none bind,nofail 0 0\n")
+    host.sh("mkdir /srv/disk /srv/fast; mount /srv/fast")
+    deploy(host, {"data-dir": "/srv/fast/quorate"})
+    host.sh("redis-cli SET key kept")
+    reboot(host)
+    host.sh("until [ $(systemctl show --value --property NRestarts quorate) -gt 0 ]; do sleep 0.1; done")
+    expect_failure(host, INSTALL, "is on a volume that is not mounted")
+    host.sh(f"[ ! -e /srv/fast/quorate ]; mount /srv/fast; {SERVING}; redis-cli GET key | grep -x kept")
+
+
+def rejected_installation(host: Host) -> None:
+    deploy(host, {})
+    host.write("/etc/quorate/users.acl", "user default on nopass ~* &* +@all\n", 0o600)
+    state = f"find /etc/quorate /etc/systemd/system /srv | sort; cksum /etc/quorate/*; {PID}"
+    before = host.sh(state)
+    host.sh("quorate init --renew --set users-file=/etc/quorate/users.acl --set rdb-file=/srv/new/dump.rdb")
+    expect_failure(host, INSTALL, "Permission denied")
+    if (after := host.sh(state)) != before:
+        raise Failed(f"a rejected installation has changed the host from\n{before}\nto\n{after}")
+    host.sh(f"chgrp quorate /etc/quorate/users.acl; chmod 640 /etc/quorate/users.acl; {INSTALL}")
+
+
+def hsts_alias(host: Host) -> None:
+    """systemd loses a running service only by chance, so this checks the cause: a name that changes while it runs."""
+    name = "/etc/systemd/system/asperaredisd.service"
+    host.write(name, "[Service]\nExecStart=/bin/sleep infinity\n")
+    record = f"+/bin/sh -c 'ls -l {name} | cut -c1 >> /var/lib/names'"
+    host.write(OVERRIDE, f"[Service]\nExecStartPre={record}\nExecStopPost={record}\n")
+    host.sh("systemctl daemon-reload; quorate init a.example --profile hsts --set segment-bytes=1mb")
+    host.sh(f"{INSTALL} --spare-port 7379; {INSTALL}; {INSTALL}; systemctl is-active asperaredisd")
+    host.sh(f"{INSTALL} --spare-port 7379")
+    # A file or a link, at each start and each stop. The repeated installation restarts nothing.
+    if (seen := host.sh("cat /var/lib/names").split()) != list("--ll-"):
+        raise Failed(f"asperaredisd has changed while the node ran: {seen}")
+
+
+TESTS = {
+    test.__name__: test
+    for test in (
+        configured_paths,
+        hidden_paths,
+        socket_beside_other_files,
+        rdb_file_keeps_its_group,
+        missing_share,
+        failing_share,
+        failing_share_below_the_root,
+        late_data_volume,
+        rejected_installation,
+        hsts_alias,
+    )
+}
+
+
+def run(site: Site, names: list[str]) -> bool:
+    """Runs the named tests, or all, and returns whether they have passed."""
+    failed = 0
+    for name in names or TESTS:
+        start = time.monotonic()
+        try:
+            TESTS[name](site["a"])
+            print(f"ok {name} ({time.monotonic() - start:.1f} s)", flush=True)
+        except (Failed, OSError) as error:
+            failed += 1
+            print(f"FAILED {name}: {error}\nto repeat it, with logs in {site.logs}: tests/docs/run --unit {name}")
+        site.clear()
+    print(f"unit: {len(names or TESTS) - failed} passed, {failed} failed", flush=True)
+    return not failed
