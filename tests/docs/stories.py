@@ -109,7 +109,7 @@ redis-cli -p $PORT HSET user:7 name Ada lang en
 redis-cli -p $PORT RPUSH queue one two
 redis-cli -p $PORT SADD tags a b
 redis-cli -p $PORT ZADD ranks 1 a 2 b
-redis-cli -p $PORT SAVE
+until redis-cli -p $PORT SAVE; do sleep 0.1; done
 """
 
 
