@@ -51,6 +51,11 @@ fn the_doctor_sees_the_facts_of_other_nodes_and_works_without_a_quorum() {
     cluster.kill(1);
     assert_eq!(wait_finding(&cluster, &url, "no-quorum", None).0, 2);
 
+    // A restarted node rejects requests as a loading Redis does, which must not hide the outage.
+    cluster.kill(0);
+    cluster.spawn(0);
+    assert_eq!(wait_finding(&cluster, &url, "no-quorum", None).0, 2);
+
     cluster.kill(0);
     let (status, report) = doctor(&cluster, &url);
     assert_eq!((status, report["status"].as_str()), (3, Some("unknown")));

@@ -24,13 +24,21 @@ def probe_an_idle_cluster(port: int) -> None:
         time.sleep(0.2)
 
 
+def poll_for_missing_keys(poller: Client) -> None:
+    end = time.monotonic() + PHASE_SECONDS
+    while time.monotonic() < end:
+        with contextlib.suppress(ErrorReply):
+            poller.pipeline([("RENAME", "absent", "taken"), ("XINFO", "GROUPS", "absent")])
+        time.sleep(0.2)
+
+
 def fail_alongside_light_traffic(healthy: Client, broken: Client) -> None:
     """The broken client sends a hundred requests for each one of the healthy client."""
     end = time.monotonic() + PHASE_SECONDS
     while time.monotonic() < end:
         healthy("SET", "page", "text")
         with contextlib.suppress(ErrorReply):
-            broken.pipeline([("LLEN", "page")] * 100)
+            broken.pipeline([("EVALSHA", "0" * 40, 0)] * 100)
         time.sleep(0.2)
 
 
@@ -38,4 +46,5 @@ if __name__ == "__main__":
     first, second = map(int, sys.argv[1:])
     probe_an_idle_cluster(second)
     with Client(first) as one, Client(second) as other:
+        poll_for_missing_keys(one)
         fail_alongside_light_traffic(one, other)

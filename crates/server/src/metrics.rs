@@ -157,7 +157,7 @@ impl Collector for LocalNode {
         let incidents = incidents.map(|(kind, all)| ([("kind", kind.name())], ConstCounter::new(all.total)));
         w.family("client_incidents", help, None, incidents)?;
         let help =
-            "Requests of applications by outcome; the failures of one client count up to 10 per second";
+            "Requests of applications by outcome; failures exclude slow probes, and are capped per client";
         let outcomes = self.node.outcomes();
         let outcomes = [("succeeded", outcomes.succeeded_total), ("failed", outcomes.weight_total)];
         let outcomes = outcomes.map(|(outcome, total)| ([("outcome", outcome)], ConstCounter::new(total)));

@@ -38,8 +38,8 @@ pub(crate) struct CallContext<'a> {
     cached_index: Cell<Option<(&'static Command, StatsIndex)>>,
     /// Whether the request's error was already counted when its script received it.
     is_error_counted: Cell<bool>,
-    /// Whether the request's script was aborted.
-    is_aborted: Cell<bool>,
+    /// The cause, if the request was aborted or denied while it ran. A script can handle a denial, and still succeed.
+    obstacle: Cell<Option<&'static str>>,
     /// Successful requests, which are added to the node's count at the end.
     successes: Cell<u64>,
 }
@@ -60,7 +60,7 @@ impl<'a> CallContext<'a> {
             last_end: Cell::new(Instant::now()),
             cached_index: Cell::new(None),
             is_error_counted: Cell::new(false),
-            is_aborted: Cell::new(false),
+            obstacle: Cell::new(None),
             successes: Cell::new(0),
         }
     }
@@ -81,7 +81,7 @@ impl<'a> CallContext<'a> {
 
     /// Counts a call and its error reply, if any.
     pub(crate) fn count(&self, command: &'static Command, took: Duration, reply: &[u8]) {
-        let is_aborted = self.is_aborted.take();
+        let obstacle = self.obstacle.take();
         let Some(client) = &self.client else { return };
         let stats = &self.context.stats;
         let index = match self.cached_index.get() {
@@ -92,16 +92,16 @@ impl<'a> CallContext<'a> {
         let error = error_text(reply);
         stats.called(index, took, error.is_some());
         let is_counted = self.is_error_counted.take();
-        if let Some(text) = error.filter(|_| !is_counted) {
-            stats.error(text);
+        let failure =
+            error.and_then(|text| obstacle.or_else(|| super::outcomes::execution_failure(command, text)));
+        match error.filter(|_| !is_counted) {
+            Some(text) if failure.is_some() => stats.error(text),
+            Some(text) => stats.ordinary_error(text),
+            None => {}
         }
-        let outcomes = &self.context.clients.outcomes;
-        match error {
-            Some(_) if is_aborted => outcomes.record_request(client, Outcomes::SCRIPT_ABORTED),
-            Some(text) if !super::outcomes::is_script_result(command, text) => {
-                outcomes.record_error(client, command, text)
-            }
-            _ => self.successes.set(self.successes.get() + u64::from(client.note_success(command))),
+        match failure {
+            Some(cause) => self.context.clients.outcomes.record_request(client, cause),
+            None => self.successes.set(self.successes.get() + u64::from(client.note_success(command))),
         }
     }
 }
@@ -216,11 +216,12 @@ impl LocalNode for CallContext<'_> {
     }
 
     fn script_aborted(&self) {
-        self.is_aborted.set(true);
+        self.obstacle.set(Some(Outcomes::SCRIPT_ABORTED));
         self.context.requests.script_aborts.fetch_add(1, Relaxed);
     }
 
     fn log_denial(&self, user: &User, denied: AclDenied, command: &'static Command, args: Args<'_>) {
+        self.obstacle.set(Some("NOPERM"));
         let client = self.client.as_ref().map(|client| client.line(&self.context.stats).to_string());
         self.context.record_denial(
             Context::Lua,

@@ -247,7 +247,7 @@ impl ServerContext {
 
     /// Counts a client on `host` that was turned away before its first request. `cause` must name no client.
     pub fn note_failed_connection(&self, cause: &str, host: &str) {
-        self.clients.outcomes.record(cause, host);
+        self.clients.outcomes.record_attempt(cause, host);
     }
 
     /// Counts an error reply to a client's request, given without its `-`.

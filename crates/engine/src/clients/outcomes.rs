@@ -1,12 +1,13 @@
 //! Counts how the requests of this node's clients end, so that the doctor can see whether they succeed.
 //!
 //! Only an application's work counts as a success: health checks, logins and monitoring also pass during an outage.
-//! Likewise, the errors of a health check or of a port scanner are no failures.
+//! A request that has run is a success even if its result is an error, as that of `RENAME` for a missing key is.
+//! A client that fails before it requests any data may be a probe, so such failures weigh only when they are frequent.
 //!
 //! Invariants: a success takes no lock, and is added once per group. A cause holds no text that a client has chosen.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use quorate_commands::{Command, Flag, Group, InMulti};
@@ -15,17 +16,13 @@ use super::incidents::{History, INTERVALS_MAX};
 use super::registry::ConnectedClient;
 use crate::metrics::Outcomes;
 
-/// The error codes that a cause may name. A script can put data into any other.
-const CODES: [&str; 14] = [
+/// The error codes of requests that were not served.
+const FAILURE_CODES: [&str; 10] = [
     "NOAUTH",
     "WRONGPASS",
     "NOPERM",
-    "WRONGTYPE",
     "NOSCRIPT",
-    "NOGROUP",
-    "BUSYGROUP",
     "EXECABORT",
-    "CROSSSLOT",
     "LOADING",
     "OOM",
     "MISCONF",
@@ -34,6 +31,19 @@ const CODES: [&str; 14] = [
 ];
 /// A success after this many failures of its connection is the exception, and no sign of healthy traffic.
 const FAILURE_STREAK_MAX: u32 = 20;
+/// How many requests a client may try before it logs in.
+const EARLY_REQUESTS_MAX: u32 = 5;
+
+/// What the outcomes of a connection's next requests depend on.
+#[derive(Debug, Default)]
+pub(super) struct ClientOutcomes {
+    /// Its failed requests since its last successful one.
+    failure_streak: AtomicU32,
+    /// Its requests that got `-NOAUTH` and are not counted, because a login may follow.
+    early_requests: AtomicU32,
+    /// Whether any of those was [work](is_work).
+    has_early_work: AtomicBool,
+}
 
 /// The successes and failures of a node.
 #[derive(Debug, Default)]
@@ -46,6 +56,8 @@ pub(crate) struct OutcomeLog {
 struct Failures {
     history: History,
     weight: u64,
+    /// The failed attempts to connect or to log in during the current interval.
+    attempts: u64,
     /// The successes and the weight at the end of the latest intervals, oldest first.
     marks: VecDeque<(u64, u64)>,
 }
@@ -55,41 +67,69 @@ impl OutcomeLog {
         self.succeeded.fetch_add(count, Relaxed);
     }
 
-    /// Records an error reply, given without its `-`.
+    /// Records the error reply to a request that has not run, given without its `-`.
     #[cold]
     pub(crate) fn record_error(&self, client: &ConnectedClient, command: &Command, reply: &[u8]) {
-        let word = reply.split(|byte| *byte == b' ').next().unwrap_or_default();
-        let code = CODES.into_iter().find(|code| code.as_bytes() == word);
-        // A library that cannot log in never sends a data command. Some check for a login with `INFO` or `SELECT`.
-        let is_login = command.flags.has(Flag::NoAuth) || code == Some("NOAUTH") && command.name != "ping";
-        if !(is_work(command) || command.in_multi == InMulti::Executes || is_login) {
+        let code = failure_code(reply);
+        if code == Some("NOAUTH") {
+            self.record_missing_login(client, command);
+        } else if command.flags.has(Flag::NoAuth) {
+            let other = || format!("errors of {}", command.full_name().to_ascii_uppercase());
+            self.record_attempt(&code.map_or_else(other, str::to_owned), &client.source());
+        } else if let Some(code) = code
+            && (is_work(command) || command.in_multi == InMulti::Executes)
+        {
+            self.record_request(client, code);
+        }
+    }
+
+    /// A library that cannot log in may never send a data command. Some check for a login with `INFO` or `SELECT`.
+    fn record_missing_login(&self, client: &ConnectedClient, command: &Command) {
+        let ClientOutcomes { early_requests, has_early_work, .. } = &client.outcomes;
+        if command.name == "ping" {
             return;
         }
-        match code {
-            Some(code) => self.record_request(client, code),
-            None => self
-                .record_request(client, &format!("errors of {}", command.full_name().to_ascii_uppercase())),
+        if early_requests.load(Relaxed) < EARLY_REQUESTS_MAX {
+            early_requests.fetch_add(1, Relaxed);
+            has_early_work.fetch_or(is_work(command), Relaxed);
+        } else {
+            self.record("NOAUTH", &client.source(), is_work(command));
+        }
+    }
+
+    /// Records one failure if a connection has ended without the login that it needed.
+    pub(super) fn record_disconnection(&self, client: &ConnectedClient) {
+        if client.outcomes.early_requests.load(Relaxed) > 0 {
+            self.record("NOAUTH", &client.source(), client.outcomes.has_early_work.load(Relaxed));
         }
     }
 
     /// Records a request that has failed.
     #[cold]
     pub(crate) fn record_request(&self, client: &ConnectedClient, cause: &str) {
-        client.failure_streak.store(client.failure_streak.load(Relaxed).saturating_add(1), Relaxed);
-        self.record(cause, &client.source());
+        let streak = &client.outcomes.failure_streak;
+        streak.store(streak.load(Relaxed).saturating_add(1), Relaxed);
+        self.record(cause, &client.source(), true);
     }
 
-    /// Records a failure of a client, which may have no session.
-    pub(crate) fn record(&self, cause: &str, source: &str) {
+    /// Records a failed attempt to connect or to log in.
+    pub(crate) fn record_attempt(&self, cause: &str, source: &str) {
+        self.record(cause, source, false);
+    }
+
+    fn record(&self, cause: &str, source: &str, is_work: bool) {
         let mut failures = self.failures.lock();
-        if failures.history.add(cause, source) <= Outcomes::CLIENT_WEIGHT_MAX {
+        failures.attempts += u64::from(!is_work);
+        let may_be_probe = !is_work && failures.attempts <= Outcomes::PROBES_MAX;
+        if failures.history.add(cause, source) <= Outcomes::CLIENT_WEIGHT_MAX && !may_be_probe {
             failures.weight += 1;
         }
     }
 
     /// Starts the next interval.
     pub(crate) fn advance(&self) {
-        let Failures { history, weight, marks } = &mut *self.failures.lock();
+        let Failures { history, weight, attempts, marks } = &mut *self.failures.lock();
+        *attempts = 0;
         history.advance();
         if marks.len() == INTERVALS_MAX {
             marks.pop_front();
@@ -98,7 +138,7 @@ impl OutcomeLog {
     }
 
     pub(crate) fn summary(&self) -> Outcomes {
-        let Failures { history, weight, marks } = &*self.failures.lock();
+        let Failures { history, weight, marks, .. } = &*self.failures.lock();
         let succeeded = self.succeeded.load(Relaxed);
         let earlier = if marks.len() == INTERVALS_MAX { marks[0] } else { (0, 0) };
         Outcomes {
@@ -112,23 +152,35 @@ impl OutcomeLog {
 }
 
 impl ConnectedClient {
-    /// Notes a reply without an error, and returns whether it counts as a success.
+    /// Notes a successful login.
+    pub(crate) fn note_login(&self) {
+        self.outcomes.early_requests.store(0, Relaxed);
+        self.outcomes.has_early_work.store(false, Relaxed);
+    }
+
+    /// Notes a request that was served, and returns whether it counts as a success.
     pub(crate) fn note_success(&self, command: &Command) -> bool {
         if !is_work(command) {
             return false;
         }
-        let streak = self.failure_streak.load(Relaxed);
+        let streak = self.outcomes.failure_streak.load(Relaxed);
         if streak > 0 {
-            self.failure_streak.store(0, Relaxed);
+            self.outcomes.failure_streak.store(0, Relaxed);
         }
         streak < FAILURE_STREAK_MAX
     }
 }
 
-/// Returns whether an error is a script's result, as `LOCKED` from a lock is: it has none of the server's codes.
-pub(super) fn is_script_result(command: &Command, error: &[u8]) -> bool {
-    let code = error.split(|byte| *byte == b' ').next().unwrap_or_default();
-    command.runs_script && !Outcomes::ERROR_CODES.split(' ').any(|known| known.as_bytes() == code)
+/// Returns the cause if the error of an executed command is a failure, and not its result.
+///
+/// A script chooses the codes of its own errors, such as `BUSY` for a lock. The server rejects it with only these two.
+pub(super) fn execution_failure(command: &Command, error: &[u8]) -> Option<&'static str> {
+    failure_code(error).filter(|code| !command.runs_script || ["OOM", "NOSCRIPT"].contains(code))
+}
+
+fn failure_code(error: &[u8]) -> Option<&'static str> {
+    let word = error.split(|byte| *byte == b' ').next().unwrap_or_default();
+    FAILURE_CODES.into_iter().find(|code| code.as_bytes() == word)
 }
 
 /// Returns whether a command is what an application connects for. A transaction counts by its queued commands.
@@ -145,12 +197,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn failed_attempts_weigh_only_above_the_rate_of_a_probe() {
+        let log = OutcomeLog::default();
+        let weights = [0, 0, 3].map(|excess| {
+            (0..Outcomes::PROBES_MAX + excess).for_each(|_| log.record_attempt("WRONGPASS", "10.0.0.9"));
+            log.advance();
+            log.summary().weight
+        });
+        assert_eq!(weights, [0, 0, 3]);
+    }
+
+    #[test]
     fn one_client_has_a_bounded_weight_and_outcomes_leave_the_window() {
         let log = OutcomeLog::default();
         for _ in 0..1000 {
-            log.record("NOAUTH", "10.0.0.9");
+            log.record("NOAUTH", "10.0.0.9", true);
         }
-        log.record("NOAUTH", "10.0.0.8");
+        log.record("NOAUTH", "10.0.0.8", true);
         log.add_successes(7);
         let windows = Vec::from_iter((0..=INTERVALS_MAX).map(|_| {
             let Outcomes { succeeded, weight, failures, .. } = log.summary();

@@ -20,7 +20,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use super::buffer_limits::LimitDisconnections;
 use super::key_sampler::SampleRng;
 use super::memory::{ClientMemory, ClientUsage};
-use super::outcomes::OutcomeLog;
+use super::outcomes::{ClientOutcomes, OutcomeLog};
 use super::presence::Presence;
 use super::push_queue::PushQueue;
 use super::stalls::Stalls;
@@ -84,8 +84,7 @@ pub struct ConnectedClient {
     revoked: AtomicBool,
     /// The last command's statistics index plus one; 0 before the first command.
     pub(super) last_command: AtomicU32,
-    /// Its failed requests since its last successful one.
-    pub(super) failure_streak: AtomicU32,
+    pub(super) outcomes: ClientOutcomes,
     pub(super) sample_rng: SampleRng,
     kill: CancellationToken,
     pub(crate) db: AtomicU8,
@@ -222,7 +221,7 @@ impl ClientRegistry {
             executing: AtomicBool::new(false),
             revoked: AtomicBool::new(false),
             last_command: AtomicU32::new(0),
-            failure_streak: AtomicU32::new(0),
+            outcomes: ClientOutcomes::default(),
             sample_rng: SampleRng::new(id),
             kill: CancellationToken::new(),
             db: AtomicU8::new(0),
@@ -331,6 +330,7 @@ impl std::ops::Deref for Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
+        self.registry.outcomes.record_disconnection(&self.client);
         self.registry.limit_disconnections.count(&self.client, &self.registry.incidents);
         if self.registry.clients.lock().remove(&self.client.id).is_some() {
             self.registry.open.fetch_sub(1, Relaxed);

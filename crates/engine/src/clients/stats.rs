@@ -188,8 +188,13 @@ impl Stats {
 
     /// Counts an error reply, given without its `-`.
     pub fn error(&self, reply: &[u8]) {
-        self.error_replies.fetch_add(1, Relaxed);
         self.incidents.record_error(reply);
+        self.ordinary_error(reply);
+    }
+
+    /// Counts an error reply that is a command's result, and so no incident, whatever its code is.
+    pub(super) fn ordinary_error(&self, reply: &[u8]) {
+        self.error_replies.fetch_add(1, Relaxed);
         // Like Redis, search only this far for the end of the code.
         let end = reply.iter().take(ERROR_CODE_BYTES_MAX + 1).position(|&byte| byte == b' ');
         let code = end.map_or(Cow::Borrowed("ERR"), |end| String::from_utf8_lossy(&reply[..end]));

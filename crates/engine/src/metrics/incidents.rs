@@ -67,7 +67,8 @@ pub struct Incidents {
 pub struct Outcomes {
     /// Successful requests since the node started.
     pub succeeded_total: u64,
-    /// The weight of the failures since then: their number, up to [`Outcomes::CLIENT_WEIGHT_MAX`].
+    /// The weight of the failures since then: their number, up to [`Outcomes::CLIENT_WEIGHT_MAX`] and without
+    /// [probes](Outcomes::PROBES_MAX).
     pub weight_total: u64,
     /// Successful requests in the recent intervals of `failures`.
     pub succeeded: u64,
@@ -85,6 +86,8 @@ impl Outcomes {
     /// The most failures of one client that count in an interval. A client that retries in a tight loop would otherwise
     /// outweigh any healthy traffic.
     pub const CLIENT_WEIGHT_MAX: u64 = 19;
+    /// The failed attempts to connect or to log in that have no weight, per interval. Probes fail this often.
+    pub const PROBES_MAX: u64 = 10;
     /// The cause of requests that wait for `CLIENT PAUSE … WRITE`.
     pub const WRITES_PAUSED: &str = "CLIENT PAUSE WRITE";
     /// The cause of requests that wait for `CLIENT PAUSE … ALL`.

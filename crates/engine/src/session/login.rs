@@ -78,6 +78,7 @@ impl Login {
 
     pub(super) fn authenticate(&mut self, client: &ConnectedClient, user: Arc<User>) {
         self.is_authenticated = true;
+        client.note_login();
         self.set_user(client, user);
     }
 

@@ -83,7 +83,7 @@ impl Kind {
 }
 
 findings! {
-    RequestsFailing("requests-failing", Cluster, Warning | Critical) {
+    RequestsFailing("requests-failing", Cluster, Info | Warning | Critical) {
         /// Incidents are counted in intervals of 5 s. Those of a single interval are over before anybody can react.
         const INTERVALS_MIN: usize = 2;
         const LASTING_INTERVALS_MIN: usize = 4;
@@ -96,6 +96,10 @@ findings! {
              whole cluster has {FAILURES_PER_SUCCESS_MIN} failures per success. One client counts with at most {} \
              failures per interval and node.",
             quorate_engine::metrics::Outcomes::CLIENT_WEIGHT_MAX;
+        doc "info":
+            "The same on an idle cluster, but the clients fail before they request any data, and at most {} times \
+             per interval and node, as probes do.",
+            quorate_engine::metrics::Outcomes::PROBES_MAX;
         doc "warning; critical in {LASTING_INTERVALS_MIN} intervals":
             "Even if other requests succeed, a node that is ready keeps replying `-OOM`, `-MISCONF`, `-CLUSTERDOWN` \
              or `-BUSY`, or holds requests in a long `CLIENT PAUSE`: in {INTERVALS_MIN} intervals, including one \

@@ -20,21 +20,27 @@ async fn outcomes(setup: &str, requests: &str) -> (u64, String) {
 #[tokio::test]
 async fn only_the_work_of_an_application_counts() {
     const PASSWORD: &str = "CONFIG SET requirepass secret";
-    const READER: &str = "ACL SETUSER app on >secret ~* +@read +@connection +@transaction";
+    const READER: &str = "ACL SETUSER app on >secret ~* +@read +@connection +@transaction +eval";
+    let persistent = "GET k\n".repeat(9);
     let rows = [
         ("PING", "SET k v\nGET k\nPUBLISH news x", 3, ""),
         ("PING", "PING\nINFO\nSELECT 1\nCLIENT SETNAME a\nCONFIG GET timeout\nSCRIPT LOAD return", 0, ""),
         ("PING", "MULTI\nSET k v\nGET k\nEXEC", 2, ""),
-        ("SET k v", "LPUSH k x\nLLEN k\nINCR k", 0, "WRONGTYPE: 2, errors of INCR: 1"),
-        // The commands of a script are no requests, and its error may hold data.
-        ("PING", "EVAL redis.call('GET','k')error('PRIVATE') 0", 0, "errors of EVAL: 1"),
-        ("SET k v", "EVAL return(redis.pcall('LLEN','k')) 0", 0, "WRONGTYPE: 1"),
-        // An error with the script's own code is its result.
+        // These errors are results. The commands of a script are no requests.
+        ("SET k v", "LPUSH k x\nINCR k\nRENAME a b\nXINFO GROUPS a\nXREADGROUP GROUP g c STREAMS a >", 5, ""),
+        ("PING", "EVAL redis.call('GET','k')error('PRIVATE') 0", 1, ""),
+        ("SET k v", "EVAL return(redis.pcall('LLEN','k')) 0", 1, ""),
+        ("PING", "EVAL return{err='ERR'} 0\nEVAL return{err='BUSY'} 0", 2, ""),
         ("PING", "EVAL return{err='LOCKED'} 0\nEVAL_RO return{err='LOCKED'} 0", 2, ""),
         ("PING", "EVAL return(redis.pcall('GET')and(1)) 0", 1, ""),
         ("CONFIG SET script-max-steps 100000", "EVAL while(1)do(type)(1)end 0", 0, "aborted scripts: 1"),
-        ("PING", "JSON.GET k\nGET", 0, "errors of GET: 1, unknown commands: 1"),
-        (PASSWORD, "GET k\nINFO\nHELLO 3\nAUTH wrong", 0, "NOAUTH: 3, WRONGPASS: 1"),
+        ("PING", "JSON.GET k\nGET", 0, "unknown commands: 1"),
+        ("PING", "EVALSHA 0000000000000000000000000000000000000000 0", 0, "NOSCRIPT: 1"),
+        (READER, "AUTH app secret\nEVAL return(redis.call('DEL','k')) 0", 0, "NOPERM: 1"),
+        (READER, "AUTH app secret\nEVAL return(redis.pcall('DEL','k')and(1)) 0", 1, ""),
+        (PASSWORD, "HELLO 3\nINFO\nGET k\nAUTH secret\nINFO", 0, ""),
+        (PASSWORD, persistent.as_str(), 0, "NOAUTH: 5"),
+        (PASSWORD, "GET k\nINFO\nHELLO 3\nAUTH wrong", 0, "NOAUTH: 1, WRONGPASS: 1"),
         (READER, "AUTH app secret\nMULTI\nSET k v\nEXEC", 0, "EXECABORT: 1, NOPERM: 1"),
         // An exporter that lacks a permission, a health check, and a port scanner.
         (READER, "AUTH app secret\nCONFIG GET timeout", 0, ""),
@@ -47,7 +53,7 @@ async fn only_the_work_of_an_application_counts() {
 
 #[tokio::test]
 async fn a_rare_success_of_a_failing_connection_does_not_count() {
-    let rounds = |failures: usize| format!("{}GET k\n", "LLEN k\n".repeat(failures)).repeat(3);
+    let rounds = |failures: usize| format!("{}GET k\n", "JSON.GET k\n".repeat(failures)).repeat(3);
     assert_eq!(outcomes("SET k v", &rounds(1)).await.0, 3);
     assert_eq!(outcomes("SET k v", &rounds(99)).await.0, 0);
 }

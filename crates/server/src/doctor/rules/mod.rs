@@ -32,7 +32,9 @@ pub(super) fn diagnose(facts: &Facts) -> Report {
     causes.extend(resources::findings(facts));
     causes.extend(clients::long_command(facts));
     let mut findings = clients::findings(facts, &causes);
-    let symptom = findings.iter().find(|finding| clients::SYMPTOMS.iter().any(|kind| finding.is(*kind)));
+    let symptom = findings.iter().find(|finding| {
+        finding.severity != Severity::Info && clients::SYMPTOMS.iter().any(|kind| finding.is(*kind))
+    });
     let symptom = symptom.map(|finding| format!(" {}", finding.summary)).unwrap_or_default();
     findings.extend(data::findings(facts, &findings));
     findings.extend(availability::findings(facts, &causes));

@@ -11,18 +11,20 @@ use crate::doctor::table::{self, Kind};
 /// The failures that a node causes count even if other requests succeed, as reads do while memory is full.
 pub(super) fn requests_failing(facts: &Facts) -> Option<Finding> {
     let by_nodes = Ongoing::find(facts, IncidentKind::RequestFailed);
-    let (failed, summary) = match (nearly_all_failing(facts), by_nodes) {
+    let (severity, failed, summary) = match (nearly_all_failing(facts), by_nodes) {
         // Requests that wait have no outcome, so a pause makes the failures of any other client look like an outage.
-        (Some(_), Some(held)) if is_pause(held.commonest_cause()) => (held, "Requests are failing."),
-        (Some(all), _) => (all, "Requests are failing, and nearly none succeeds."),
-        (None, by_nodes) => (by_nodes?, "Requests are failing."),
+        (Some((all, Severity::Critical)), held) if !held.as_ref().is_some_and(is_pause) => {
+            (Severity::Critical, all, "Requests are failing, and nearly none succeeds.")
+        }
+        (_, Some(by_nodes)) => (by_nodes.severity(), by_nodes, "Requests are failing."),
+        (slow, None) => (Severity::Info, slow?.0, "A probe or a slow client cannot connect or log in."),
     };
-    let finding = failed.finding(Kind::RequestsFailing, failed.severity(), summary, "failures");
+    let finding = failed.finding(Kind::RequestsFailing, severity, summary, "failures");
     Some(finding.remedy(remedy(facts, &failed)))
 }
 
-/// Returns the failures if clients keep trying and nearly none succeeds, whatever the error is.
-fn nearly_all_failing(facts: &Facts) -> Option<Ongoing> {
+/// Returns the failures if clients keep trying and nearly none succeeds. They are critical unless probes explain them.
+fn nearly_all_failing(facts: &Facts) -> Option<(Ongoing, Severity)> {
     let failed = Ongoing::among(facts, |node| node.outcomes.as_ref().map(|outcomes| &outcomes.failures))?;
     let (mut succeeded, mut weight) = (0_u64, 0_u64);
     for (id, member) in facts.reachable() {
@@ -33,13 +35,19 @@ fn nearly_all_failing(facts: &Facts) -> Option<Ongoing> {
             weight = weight.saturating_add(outcomes.weight);
         }
     }
-    let is_outweighed = weight >= succeeded.saturating_mul(table::FAILURES_PER_SUCCESS_MIN);
-    (failed.severity() == Severity::Critical && failed.count >= table::FAILURES_MIN && is_outweighed)
-        .then_some(failed)
+    let severity =
+        if weight >= succeeded.saturating_mul(table::FAILURES_PER_SUCCESS_MIN).max(table::FAILURES_MIN) {
+            Severity::Critical
+        } else if succeeded == 0 && failed.count >= table::FAILURES_MIN {
+            Severity::Info
+        } else {
+            return None;
+        };
+    (failed.severity() == Severity::Critical).then_some((failed, severity))
 }
 
-fn is_pause(cause: &str) -> bool {
-    [Outcomes::WRITES_PAUSED, Outcomes::ALL_PAUSED].contains(&cause)
+fn is_pause(failed: &Ongoing) -> bool {
+    [Outcomes::WRITES_PAUSED, Outcomes::ALL_PAUSED].contains(&failed.commonest_cause())
 }
 
 fn remedy(facts: &Facts, failed: &Ongoing) -> String {

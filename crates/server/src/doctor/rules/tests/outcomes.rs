@@ -59,6 +59,19 @@ fn clients_keep_trying_and_nearly_none_succeeds() {
 }
 
 #[test]
+fn a_slow_probe_is_no_outage_and_hides_none() {
+    let mut facts = cluster(3);
+    fail(&mut facts, &[5; 5], 0);
+    node(&mut facts, 2).outcomes.as_mut().unwrap().weight = 0;
+    let report = diagnose(&facts);
+    assert_eq!(report.verdict, "Healthy. The cluster survives one node failure.");
+    assert_eq!(report.findings[0].sources, Some(vec!["10.0.0.9 (billing): 25".into()]));
+
+    suffer(&mut facts, "request-failed", &[1; 5]);
+    assert!(diagnose(&facts).verdict.starts_with("Critical. Requests are failing."));
+}
+
+#[test]
 fn the_finding_names_the_commonest_failure_and_its_clients() {
     let mut facts = cluster(3);
     fail(&mut facts, &[20; 5], 0);
