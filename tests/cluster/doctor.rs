@@ -1,9 +1,9 @@
 //! `quorate doctor` against real nodes. The unit tests of its rules cover each finding and its thresholds.
 
-use quorate_testkit::Cluster;
+use quorate_testkit::{Authority, Cluster, wait_until};
 use serde_json::Value;
 
-use crate::{call_line, call_ok, finding_in, prepare_cluster, run, start_cluster, wait_for};
+use crate::{call_line, call_ok, finding_in, prepare_cluster, run, sample, start_cluster, wait_for};
 
 /// Runs the command, and returns its exit status and its report.
 pub(crate) fn doctor(cluster: &Cluster, arguments: &[&str]) -> (i32, Value) {
@@ -114,4 +114,41 @@ fn the_check_of_a_host_recognizes_a_running_node_and_leaves_it_alone() {
 
     std::fs::write(config[1], "nodes = 1").expect("a writable directory");
     assert_eq!(wait_finding(&cluster, &config, "config-invalid", None).0, 2);
+}
+
+#[test]
+fn files_that_would_fail_a_restart_are_reported_until_they_are_repaired() {
+    const ID: &str = "declared-file-not-applied";
+    let mut cluster = crate::tls::prepare(&Authority::new("ours"), &["--peer-tls", "yes"]);
+    let mut files = vec![("tls-key-file", cluster.dir().join("node0.key"))];
+    for setting in ["secret-file", "requirepass-file", "voters-file"] {
+        for node in 0..3 {
+            let path = cluster.dir().join(format!("{setting}-{node}"));
+            std::fs::write(&path, if setting == "voters-file" { "3" } else { "0123456789abcdef" })
+                .expect("written");
+            cluster.add_args(node, &[&format!("--{setting}={}", path.display())]);
+            files.extend((node == 0).then_some((setting, path)));
+        }
+    }
+    cluster.start_all();
+    let url = cluster.nodes[1].admin.to_string();
+    let report = || doctor(&cluster, &["--url", &url]).1;
+    let gauge =
+        |setting| sample(&cluster, 0, &format!("quorate_declared_file_in_sync{{setting=\"{setting}\"}}"));
+
+    for (_, path) in &files {
+        std::fs::rename(path, path.with_extension("away")).expect("renamed");
+    }
+    for (setting, _) in &files {
+        wait_until(setting, || {
+            finding_in(&report(), ID).is_some_and(|found| found.to_string().contains(setting))
+        });
+        assert_eq!(gauge(setting), Some(0.0));
+    }
+    for (_, path) in &files {
+        std::fs::rename(path.with_extension("away"), path).expect("renamed");
+    }
+    wait_until("the finding ends", || {
+        files.iter().all(|(setting, _)| gauge(setting).is_none()) && finding_in(&report(), ID).is_none()
+    });
 }

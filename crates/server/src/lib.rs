@@ -24,6 +24,7 @@ mod targets;
 mod task_group;
 #[cfg(test)]
 mod test_node;
+mod unusable_files;
 
 pub use admin::settings::is_cluster_setting;
 pub use archiver::{ArchiveBranch, ArchiveGap, ArchiveMoment, ArchiveRange, ArchiveStatus};

@@ -180,8 +180,10 @@ impl Collector for LocalNode {
         if let Some(archiver) = &self.archiver {
             w.archive(&archiver.status(), archiver.totals(), self.node.cluster_time_ms())?;
         }
-        let help = "1 if this node's declared file is valid and the cluster matches it, otherwise 0";
+        let help = "1 if this node's declared file is valid and the cluster matches it, otherwise 0; also 0 for \
+                    any other file that the node cannot load";
         let files = self.node.declared_files_in_sync().into_iter();
+        let files = files.chain(self.unusable.settings().into_iter().map(|setting| (setting, false)));
         let files = files.map(|(setting, is_in_sync)| ([("setting", setting)], integer(is_in_sync.into())));
         w.family("declared_file_in_sync", help, None, files)?;
         self.encode_tls(&mut w)

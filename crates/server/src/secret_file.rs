@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 
+use crate::unusable_files::UnusableFiles;
 use crate::{Secret, ServeError};
 
 /// How often the files are reread.
@@ -96,9 +97,12 @@ fn warn(name: &str, warning: Option<&str>) {
 }
 
 /// Reloads the files periodically, until it is dropped.
-pub(crate) async fn watch(mut files: Vec<SecretFile>) {
+pub(crate) async fn watch(mut files: Vec<SecretFile>, unusable: UnusableFiles) {
     let check = move |_| {
-        files.iter_mut().for_each(SecretFile::reload);
+        for file in &mut files {
+            file.reload();
+            unusable.record(file.name, file.last_error.is_empty());
+        }
         ControlFlow::Continue(())
     };
     quorate_service::poll_files(quorate_service::Blocking::Threads, POLL_INTERVAL, None, check).await;

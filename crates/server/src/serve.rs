@@ -216,11 +216,17 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         sentinel.tasks.spawn("sentinel port", sentinel_port.serve(sockets, sentinel.stop.clone()));
     }
     if !secret_files.is_empty() {
-        others.run("secrets", secret_file::watch(secret_files));
+        others.run("secrets", secret_file::watch(secret_files, services.unusable.clone()));
     }
     if !all.is_empty() {
-        others.run("certificates", quorate_tls::watch(all.clone(), hooks.reload.clone()));
+        let (unusable, options) = (services.unusable.clone(), options.clone());
+        let report = move |endpoint: &str, error: Option<&_>| unusable.record_tls(&options, endpoint, error);
+        others.run("certificates", quorate_tls::watch(all.clone(), hooks.reload.clone(), report));
     }
+    others.run(
+        "startup files",
+        services.unusable.clone().watch_startup_files(&options, hooks.config_file.as_deref()),
+    );
     others.run("history", crate::inspect::register(&node, &options));
     {
         let _runtime_guard = control.enter();
@@ -229,7 +235,8 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         if let Some(report) = hooks.status.clone() {
             admin.run("status", lifecycle::report_status(node.clone(), report));
         }
-        let local = LocalNode::layer(node.clone(), hooks, all, services.archiver.clone());
+        let local =
+            LocalNode::layer(node.clone(), hooks, all, services.archiver.clone(), services.unusable.clone());
         if let Some(listener) = ports.probes {
             admin.tasks.spawn(
                 "probe port",

@@ -52,8 +52,9 @@ pub(crate) struct Material {
     pub(crate) validity: Validity,
 }
 
-/// The inode, size and modification time of each file, for detecting changes.
-pub(crate) type FileStamps = Vec<Option<(u64, u64, i64, i64)>>;
+/// The inode, size, modification time and permissions of a file, for detecting changes.
+type FileStamp = (u64, u64, i64, i64, [u32; 3]);
+pub(crate) type FileStamps = Vec<Option<FileStamp>>;
 
 impl Files {
     pub(crate) fn load(&self) -> Result<Material, Error> {
@@ -106,9 +107,15 @@ fn earliest_expiry(certs: &[CertificateDer<'_>]) -> Option<i64> {
     certs.iter().filter_map(|cert| Certificate::parse(cert)?.expiry()).min()
 }
 
-fn stamp(path: &Path) -> Option<(u64, u64, i64, i64)> {
+fn stamp(path: &Path) -> Option<FileStamp> {
     let found = fs::metadata(path).ok()?;
-    Some((found.ino(), found.size(), found.mtime(), found.mtime_nsec()))
+    Some((
+        found.ino(),
+        found.size(),
+        found.mtime(),
+        found.mtime_nsec(),
+        [found.mode(), found.uid(), found.gid()],
+    ))
 }
 
 /// Returns the DNS names and IP addresses of the first certificate in a file that is not a CA.

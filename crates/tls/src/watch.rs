@@ -40,15 +40,31 @@ pub trait Reload: Send + Sync {
 }
 
 /// Reloads changed files periodically, and all files when `requested` is notified. Runs until it is dropped.
-pub async fn watch(all: Vec<Arc<dyn Reload>>, requested: Arc<Notify>) {
+///
+/// `report` gets the name of each reloaded configuration, and its error if it has failed.
+pub async fn watch(
+    all: Vec<Arc<dyn Reload>>,
+    requested: Arc<Notify>,
+    report: impl Fn(&str, Option<&Error>) + Send + 'static,
+) {
     if all.is_empty() {
         return;
     }
     let mut warned = ExpiryWarnings::default();
     all.iter().for_each(|one| warned.log(&**one));
+    let mut failed = vec![false; all.len()];
     let check = move |forced| {
-        for one in &all {
-            reload(&**one, forced);
+        for (one, has_failed) in all.iter().zip(&mut failed) {
+            let is_due = forced || one.has_changed();
+            // Not every repair shows in the metadata, so a failed reload is repeated, without further warnings.
+            if is_due || *has_failed {
+                let error = one.reload().err();
+                if is_due || error.is_none() {
+                    log_reload(&**one, error.as_ref());
+                }
+                report(one.name(), error.as_ref());
+                *has_failed = error.is_some();
+            }
             warned.log(&**one);
         }
         ControlFlow::Continue(())
@@ -56,15 +72,12 @@ pub async fn watch(all: Vec<Arc<dyn Reload>>, requested: Arc<Notify>) {
     poll_files(Blocking::Threads, POLL_INTERVAL, Some(requested), check).await;
 }
 
-fn reload(one: &dyn Reload, forced: bool) {
-    if !forced && !one.has_changed() {
-        return;
-    }
-    match one.reload() {
-        Ok(()) => tracing::info!(what = one.name(), "TLS: certificate files reloaded"),
-        Err(error) => {
+fn log_reload(one: &dyn Reload, error: Option<&Error>) {
+    match error {
+        None => tracing::info!(what = one.name(), "TLS: certificate files reloaded"),
+        Some(error) => {
             let cause =
-                std::error::Error::source(&error).map_or_else(String::new, |source| format!(": {source}"));
+                std::error::Error::source(error).map_or_else(String::new, |source| format!(": {source}"));
             tracing::warn!(
                 what = one.name(),
                 "TLS: cannot reload the certificate files; keeping the previous ones: {error}{cause}"

@@ -20,6 +20,7 @@ use super::access::is_open;
 use crate::Hooks;
 use crate::archiver::Archiver;
 use crate::inspect::keys::KeyBrowser;
+use crate::unusable_files::UnusableFiles;
 
 /// How long a login waits for user changes made on other nodes. After that, the last known users apply.
 const USERS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,6 +36,7 @@ pub(crate) struct LocalNode {
     pub(crate) hooks: Hooks,
     pub(crate) tls: Vec<Arc<dyn Reload>>,
     pub(crate) archiver: Option<Arc<Archiver>>,
+    pub(crate) unusable: UnusableFiles,
 }
 
 impl LocalNode {
@@ -43,10 +45,11 @@ impl LocalNode {
         hooks: Hooks,
         tls: Vec<Arc<dyn Reload>>,
         archiver: Option<Arc<Archiver>>,
+        unusable: UnusableFiles,
     ) -> Local {
         let (client, key_browser) =
             (node.client_with(ReadMode::Index), KeyBrowser::new(Arc::new(node.clone())));
-        Extension(Arc::new(LocalNode { node, client, key_browser, hooks, tls, archiver }))
+        Extension(Arc::new(LocalNode { node, client, key_browser, hooks, tls, archiver, unusable }))
     }
 }
 

@@ -103,7 +103,16 @@ impl TestNode {
 
     fn api_with(&self, fake: Fake, options: AdminOptions) -> (Arc<Fake>, Router) {
         let (fake, api) = api(fake, options);
-        (fake, api.layer(LocalNode::layer(self.node.clone(), Hooks::default(), Vec::new(), None)))
+        (
+            fake,
+            api.layer(LocalNode::layer(
+                self.node.clone(),
+                Hooks::default(),
+                Vec::new(),
+                None,
+                crate::unusable_files::UnusableFiles::default(),
+            )),
+        )
     }
 
     fn api(&self) -> Router {

@@ -37,7 +37,13 @@ impl Fixture {
         let node = test_node::start(&dir.path().join("data")).await;
         let archive = options.open_archive().unwrap().unwrap();
         let (archiver, thread) = Archiver::start(&node, archive, &options).unwrap();
-        doctor::Observer::register(&node, &options, Vec::new(), Some(&archiver));
+        doctor::Observer::register(
+            &node,
+            &options,
+            Vec::new(),
+            Some(&archiver),
+            crate::unusable_files::UnusableFiles::default(),
+        );
         let fixture = Fixture { node, archiver, thread, _dir: dir };
         fixture.wait_archived(fixture.write().await).await;
         fixture

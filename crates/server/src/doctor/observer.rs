@@ -24,6 +24,7 @@ use super::trends::{History, Level, Levels, OBSERVATION_INTERVAL, Observation, T
 use super::{ExaminedNode, rules};
 use crate::ServeOptions;
 use crate::archiver::Archiver;
+use crate::unusable_files::UnusableFiles;
 
 /// The pause between two diagnoses for the log.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
@@ -35,12 +36,16 @@ const REPROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// How long an observation waits for the state lock.
 const STATE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The problem of an [unusable file](UnusableFiles), after the name of its setting.
+const UNUSABLE: &str = "cannot be loaded, so the node would fail to restart";
+
 /// The observations that the node's metrics lack.
 pub(crate) struct Observer {
     options: ServeOptions,
     tls: Vec<Arc<dyn Reload>>,
     /// Weak, because the node owns the observer and the archiver owns the node.
     archiver: Weak<Archiver>,
+    unusable: UnusableFiles,
     state: Mutex<State>,
 }
 
@@ -85,10 +90,11 @@ impl Observer {
         options: &ServeOptions,
         tls: Vec<Arc<dyn Reload>>,
         archiver: Option<&Arc<Archiver>>,
+        unusable: UnusableFiles,
     ) -> Arc<Observer> {
         let archiver = archiver.map(Arc::downgrade).unwrap_or_default();
         let observer =
-            Arc::new(Observer { options: options.clone(), tls, archiver, state: Mutex::default() });
+            Arc::new(Observer { options: options.clone(), tls, archiver, unusable, state: Mutex::default() });
         let shared = Arc::clone(&observer);
         node.add_report_section(super::SECTION, move |node, _| {
             std::future::ready(serde_json::to_value(shared.facts(&node.into())).unwrap_or_default()).boxed()
@@ -170,6 +176,7 @@ impl Observer {
             declared_files: node
                 .declared_file_problems()
                 .into_iter()
+                .chain(self.unusable.settings().into_iter().map(|setting| (setting, UNUSABLE)))
                 .map(|(setting, problem)| (setting.to_owned(), problem.to_owned()))
                 .collect(),
             policy: node.policy().to_owned(),
@@ -416,7 +423,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let node = crate::test_node::start(dir.path()).await;
         let (bug, mut panics) = mpsc::unbounded_channel();
-        let observer = Observer::register(&node, &ServeOptions::default(), vec![Arc::new(Bug(bug))], None);
+        let observer = Observer::register(
+            &node,
+            &ServeOptions::default(),
+            vec![Arc::new(Bug(bug))],
+            None,
+            UnusableFiles::default(),
+        );
         tokio::select! {
             () = observer.run(node.clone().into(), Arc::new(quorate_engine::TcpNet)) => panic!("the observer has ended"),
             panicked = tokio::time::timeout(6 * DIAGNOSIS_INTERVAL, panics.recv()) => assert_eq!(panicked, Ok(Some(()))),

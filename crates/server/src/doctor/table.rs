@@ -425,6 +425,8 @@ findings! {
         doc "warning":
             "A declared file is invalid, is rejected by the cluster, or has differed from that of most voters for \
              two minutes.";
+        doc "warning":
+            "A certificate, key, secret, token or other file that the node needs to start can no longer be loaded.";
         alert QuorateDeclaredFileNotApplied Warning [];
     }
     OpenPort("open-port", Cluster, Warning) {

@@ -28,6 +28,7 @@ use self::voters_file::VotersFile;
 use crate::archiver::{Archiver, ArchiverTask};
 use crate::doctor::{self, Observer};
 use crate::task_group::TaskGroup;
+use crate::unusable_files::UnusableFiles;
 use crate::{ArchiveStatus, ServeError, ServeOptions};
 
 /// Defines a service's interface to its node: a handle with only the listed methods of [`Node`].
@@ -110,6 +111,7 @@ pub struct Services {
     node: Node,
     voters_file: Option<VotersFile>,
     pub(crate) archiver: Option<Arc<Archiver>>,
+    pub(crate) unusable: UnusableFiles,
     archiving: parking_lot::Mutex<Option<ArchiverTask>>,
     tasks: TaskGroup,
 }
@@ -142,9 +144,10 @@ pub async fn start(
     if !files.declared.is_empty() {
         tasks.run("declared file reader", files.declared.run(node.blocking()));
     }
-    let observer = Observer::register(&node, options, certificates, archiver.as_ref());
+    let unusable = UnusableFiles::default();
+    let observer = Observer::register(&node, options, certificates, archiver.as_ref(), unusable.clone());
     tasks.run("doctor", observer.run(node.clone().into(), net));
-    Ok(Services { node, voters_file: files.voters, archiver, archiving: archiving.into(), tasks })
+    Ok(Services { node, voters_file: files.voters, archiver, unusable, archiving: archiving.into(), tasks })
 }
 
 impl Services {
@@ -165,7 +168,7 @@ impl Services {
 
     /// Follows `voters-file` until the node must restart. Never returns without that file.
     pub async fn until_restart(&self) -> Restart {
-        voters_file::until_restart(self.voters_file.as_ref(), &self.node).await
+        voters_file::until_restart(self.voters_file.as_ref(), &self.node, self.unusable.clone()).await
     }
 
     /// Stops the services, but not the node. After a node has served, `uploads_rest` archives its last entries.

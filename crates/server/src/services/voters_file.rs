@@ -11,6 +11,7 @@ use quorate_service::poll_files;
 use tokio::sync::watch;
 
 use super::{FileSystem, host_files};
+use crate::unusable_files::UnusableFiles;
 use crate::{OptionsError, ServeOptions};
 
 /// The most voters that the file may specify. A node searches the addresses of this many nodes for its cluster.
@@ -90,7 +91,7 @@ impl VotersFile {
     }
 
     /// Passes changes of the file on, until it differs from the peers of a node that has no cluster yet.
-    async fn follow(&self, node: &Node) {
+    async fn follow(&self, node: &Node, unusable: UnusableFiles) {
         let blocking = node.blocking();
         let (file, node, mut last_error) = (self.clone(), node.clone(), None);
         let check = move |_| {
@@ -105,6 +106,7 @@ impl VotersFile {
                 Err(error) if last_error.as_ref() == Some(error) => {}
                 Err(error) => tracing::warn!("{error}; the previous number stays in use"),
             }
+            unusable.record(quorate_settings::VOTERS_FILE.name, result.is_ok());
             last_error = result.err();
             ControlFlow::Continue(())
         };
@@ -113,13 +115,17 @@ impl VotersFile {
 }
 
 /// Follows the file until the node must restart. Never returns without a file.
-pub(crate) async fn until_restart(file: Option<&VotersFile>, node: &Node) -> Restart {
+pub(crate) async fn until_restart(
+    file: Option<&VotersFile>,
+    node: &Node,
+    unusable: UnusableFiles,
+) -> Restart {
     let Some(file) = file else { return std::future::pending().await };
     let mut phase = node.phase();
     let removed = async { phase.wait_for(|phase| matches!(phase, Phase::Removed { .. })).await.is_ok() };
     tokio::select! {
         true = removed => Restart::Removed,
-        () = file.follow(node) => Restart::PeersChanged,
+        () = file.follow(node, unusable) => Restart::PeersChanged,
     }
 }
 

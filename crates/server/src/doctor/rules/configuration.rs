@@ -39,10 +39,11 @@ pub(in crate::doctor) fn open_port(node: Option<u64>, ports: &[String]) -> Optio
 fn declared_files(id: u64, node: &NodeFacts) -> Option<Finding> {
     let problems = node.declared_files.iter().map(|(setting, problem)| format!("Its `{setting}` {problem}"));
     (!node.declared_files.is_empty()).then(|| {
-        let summary = format!("A declared file of node {id} is not applied.");
+        let summary = format!("A file of node {id} is not applied.");
         Finding::new(Kind::DeclaredFileNotApplied, Severity::Warning, Some(id), summary)
             .evidence(join(problems, ". "))
-            .remedy("Correct the file, and give all nodes the same content. The node's log has the details.")
+            .remedy("Correct the file, and let the node's user read it. Give all nodes the same declared files. The \
+                 node's log has the details.")
     })
 }
 

@@ -1,0 +1,110 @@
+//! The files that a running node can no longer load, for the doctor and the metrics.
+//!
+//! The node keeps their previous contents, but its next start would fail. Declared files do not stop a start, and the
+//! engine reports them.
+//!
+//! Invariant: only the names of settings are kept, so no path or content reaches a report.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_service::{Blocking, poll_files};
+use quorate_settings as settings;
+
+use crate::ServeOptions;
+use crate::secret::password;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The setting of the file that each reader has failed to load. Clones share the content.
+#[derive(Clone, Default)]
+pub(crate) struct UnusableFiles(Arc<Mutex<BTreeMap<String, &'static str>>>);
+
+impl UnusableFiles {
+    pub(crate) fn settings(&self) -> BTreeSet<&'static str> {
+        self.0.lock().values().copied().collect()
+    }
+
+    /// Records the result of reading the file of `setting`.
+    pub(crate) fn record(&self, setting: &'static str, is_usable: bool) {
+        self.set(setting, (!is_usable).then_some(setting));
+    }
+
+    /// Records the result of reloading a TLS endpoint. Several endpoints may share a file.
+    pub(crate) fn record_tls(
+        &self,
+        options: &ServeOptions,
+        endpoint: &str,
+        error: Option<&quorate_tls::Error>,
+    ) {
+        self.set(endpoint, error.map(|error| tls_setting(options, endpoint, error)));
+    }
+
+    fn set(&self, reader: &str, unusable: Option<&'static str>) {
+        let mut all = self.0.lock();
+        all.remove(reader);
+        all.extend(unusable.map(|setting| (reader.to_owned(), setting)));
+    }
+
+    /// Checks the files that a start needs and that no other task follows, until it is dropped.
+    pub(crate) fn watch_startup_files(
+        self,
+        options: &ServeOptions,
+        config: Option<&Path>,
+    ) -> impl Future<Output = ()> + use<> {
+        let files = [
+            ("config", config),
+            (settings::REQUIREPASS_FILE.name, options.requirepass_file.as_deref()),
+            (settings::ARCHIVE_CREDENTIALS_FILE.name, options.archive_credentials_file.as_deref()),
+            (settings::ARCHIVE_CA_CERT_FILE.name, options.archive_ca_cert_file.as_deref()),
+        ];
+        // A pipe cannot be read twice.
+        let files = files
+            .into_iter()
+            .filter_map(|(name, path)| Some((name, path.filter(|path| path.is_file())?.to_owned())));
+        let files = Vec::from_iter(files);
+        let check = move |_| {
+            for (name, path) in &files {
+                let problem = startup_problem(name, path);
+                if let Some(problem) = problem.as_ref().filter(|_| !self.settings().contains(name)) {
+                    tracing::warn!("{problem}; the node needs this file to start again");
+                }
+                self.record(name, problem.is_none());
+            }
+            ControlFlow::Continue(())
+        };
+        poll_files(Blocking::Threads, POLL_INTERVAL, None, check)
+    }
+}
+
+fn startup_problem(setting: &'static str, path: &Path) -> Option<String> {
+    if setting == settings::REQUIREPASS_FILE.name {
+        return password(setting, path).err().map(|error| error.to_string());
+    }
+    std::fs::File::open(path).err().map(|error| format!("{setting}: {}: {error}", path.display()))
+}
+
+/// Returns the setting of the file that `error` names, or else of the endpoint's certificate.
+fn tls_setting(options: &ServeOptions, endpoint: &str, error: &quorate_tls::Error) -> &'static str {
+    let of_peers = [
+        (settings::PEER_TLS_CERT_FILE.name, &options.peer_tls_cert_file),
+        (settings::PEER_TLS_KEY_FILE.name, &options.peer_tls_key_file),
+        (settings::PEER_TLS_CA_CERT_FILE.name, &options.peer_tls_ca_cert_file),
+    ];
+    let shared = [
+        (settings::TLS_CERT_FILE.name, &options.tls_cert_file),
+        (settings::TLS_KEY_FILE.name, &options.tls_key_file),
+        (settings::TLS_CA_CERT_FILE.name, &options.tls_ca_cert_file),
+    ];
+    let path = match error {
+        quorate_tls::Error::Read { path, .. } | quorate_tls::Error::Contents { path, .. } => Some(path),
+        quorate_tls::Error::Together(_) => options.peer_tls_cert_file.as_ref(),
+    };
+    let mut files = of_peers.into_iter().filter(|_| endpoint == "peers").chain(shared);
+    let named = files.find(|(_, file)| file.is_some() && file.as_ref() == path);
+    named.map_or(settings::TLS_CERT_FILE.name, |(name, _)| name)
+}
