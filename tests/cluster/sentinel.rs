@@ -7,7 +7,7 @@ use quorate_testkit::{Client, Cluster, until, wait_until};
 use redis::Commands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
 
-use crate::{call, call_ok, start_cluster, wait_for};
+use crate::{call, call_line, call_ok, sample, start_cluster, wait_for};
 
 /// Returns the Sentinel addresses that the nodes advertise. The system chose their ports.
 fn sentinels(cluster: &Cluster) -> Vec<SocketAddr> {
@@ -165,4 +165,23 @@ fn a_draining_node_is_reported_as_a_down_replica() {
     becomes("s_down,slave,disconnected");
     cluster.nodes[leader].request("DELETE", &drain, None).expect("it serves again");
     becomes("slave");
+}
+
+#[test]
+fn the_doctor_reports_clients_that_find_no_master() {
+    let cluster = start_cluster(1, &["--sentinel-bind", "127.0.0.1:0"]);
+    let mut client = Client::connect(sentinels(&cluster)[0]).expect("a connection");
+    wait_for("a known name resolves", || master(&mut client));
+    assert_eq!(sample(&cluster, 0, "quorate_request_outcomes_total{outcome=\"failed\"}"), Some(0.0));
+
+    let finding = wait_for("the doctor finds the failed lookups", || {
+        for line in ["SENTINEL get-master-addr-by-name other", "SENTINEL master other", "AUTH default2 wrong"]
+        {
+            call_line(&mut client, line);
+        }
+        crate::finding_in(&cluster.nodes[0].get("/v1/doctor").ok()?, "requests-failing")
+    });
+    for text in ["critical", "`sentinel-names`", "Sentinel logins"] {
+        assert!(finding.to_string().contains(text), "{finding}");
+    }
 }

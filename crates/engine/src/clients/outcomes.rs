@@ -12,9 +12,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use parking_lot::Mutex;
 use quorate_commands::{Command, Flag, Group, InMulti};
 
+use super::context::ServerContext;
 use super::incidents::{History, INTERVALS_MAX};
 use super::registry::ConnectedClient;
-use crate::metrics::Outcomes;
+use crate::metrics::{Outcomes, SentinelFailure};
 
 /// The error codes of requests that were not served.
 const FAILURE_CODES: [&str; 10] = [
@@ -147,6 +148,17 @@ impl OutcomeLog {
             succeeded: succeeded.saturating_sub(earlier.0),
             weight: *weight - earlier.1,
             failures: history.summary(),
+        }
+    }
+}
+
+impl SentinelFailure {
+    /// Counts this failure of a client on `host`. A successful lookup counts for nothing, as a login does.
+    pub fn record(self, context: &ServerContext, host: &str) {
+        let outcomes = &context.clients.outcomes;
+        match self {
+            SentinelFailure::UnknownMaster => outcomes.record(Outcomes::UNKNOWN_MASTER, host, true),
+            SentinelFailure::Login => outcomes.record_attempt(Outcomes::SENTINEL_LOGIN, host),
         }
     }
 }

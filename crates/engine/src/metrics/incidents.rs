@@ -96,6 +96,19 @@ impl Outcomes {
     pub const SCRIPT_ABORTED: &str = "aborted scripts";
     /// The cause of clients that `protected-mode` rejects.
     pub const PROTECTED: &str = "DENIED";
+    /// The cause of [`SentinelFailure::UnknownMaster`].
+    pub const UNKNOWN_MASTER: &str = "unknown Sentinel master name";
+    /// The cause of [`SentinelFailure::Login`].
+    pub const SENTINEL_LOGIN: &str = "Sentinel logins";
     /// The start of the cause of failed TLS handshakes.
     pub const TLS_FAILED: &str = "TLS handshakes";
+}
+
+/// Why a client of the Sentinel port finds no master.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SentinelFailure {
+    /// It has requested a name that is not in `sentinel-names`.
+    UnknownMaster,
+    /// Its password is wrong or missing.
+    Login,
 }

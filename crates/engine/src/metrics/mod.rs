@@ -14,7 +14,7 @@ mod snapshot;
 pub use self::activity::{GroupBacklog, HostPressure, HotKey, HotKeys, LongCommand, UnreadOutput};
 pub use self::events::{ElectionCause, Event, EventKind};
 pub use self::histogram::Histogram;
-pub use self::incidents::{IncidentKind, Incidents, Outcomes};
+pub use self::incidents::{IncidentKind, Incidents, Outcomes, SentinelFailure};
 pub use self::report::{MissingReport, Reports};
 pub use self::slow::{SlowRequest, SlowRequests, Stages};
 pub use self::snapshot::{DiskMetrics, Latencies, MemoryMetrics, MemoryParts, NodeMetrics, PeerMetrics};

@@ -55,7 +55,7 @@ pub(crate) async fn run_port(
             match acceptor {
                 None => serve(stream, connection, router, limits, shutdown).await,
                 Some(acceptor) => {
-                    if let Some(stream) = acceptor.try_accept(stream, from, &shutdown).await {
+                    if let Some(stream) = acceptor.try_accept(stream, from, &shutdown, |_| ()).await {
                         serve(stream, connection, router, limits, shutdown).await;
                     }
                 }

@@ -70,8 +70,9 @@ impl TlsAcceptor {
         stream: TcpStream,
         peer: SocketAddr,
         stop: &CancellationToken,
+        on_rejection: impl FnOnce(&str),
     ) -> Option<Stream<TcpStream>> {
-        stop.run_until_cancelled(self.accept(stream, peer, self.permit()?, |_| ())).await?
+        stop.run_until_cancelled(self.accept(stream, peer, self.permit()?, on_rejection)).await?
     }
 
     /// Performs the handshake. Returns `None` if it fails, and logs the reason.

@@ -9,8 +9,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use quorate_commands::{Args, DEFAULT_USER, Error, User, glob};
-use quorate_engine::session::Tunables;
+use quorate_engine::metrics::SentinelFailure;
 use quorate_engine::session::hello::{self, BAD_NAME, NO_PASSWORD_SET, WRONG_PASSWORD};
+use quorate_engine::session::{ServerContext, Tunables};
 use quorate_resp::{Protocol, Reply};
 
 use super::events::Event;
@@ -62,6 +63,8 @@ pub(super) struct Client {
     pub(super) login_error: Option<&'static str>,
     /// The name of the user that it has authenticated as.
     user: Option<Bytes>,
+    /// The failure of the last request, until it is counted.
+    failure: Option<SentinelFailure>,
     channels: BTreeSet<Bytes>,
     patterns: BTreeSet<Bytes>,
 }
@@ -74,6 +77,7 @@ impl Client {
             protocol: Protocol::Resp2,
             login_error: None,
             user: None,
+            failure: None,
             channels: BTreeSet::new(),
             patterns: BTreeSet::new(),
         }
@@ -105,6 +109,13 @@ impl Client {
                 reply.error(&error.to_string());
                 Action::Continue
             }
+        }
+    }
+
+    /// Counts the last request for the doctor, if it keeps the client from finding the master.
+    pub(super) fn count_failure(&mut self, context: &ServerContext) {
+        if let Some(failure) = self.failure.take() {
+            failure.record(context, self.peer.addr.rsplit_once(':').unwrap_or_default().0);
         }
     }
 
@@ -150,6 +161,7 @@ impl Client {
             self.check_users_current()?;
         }
         if self.must_authenticate(tunables) && !is_allowed_before_auth {
+            self.failure = (*name == "sentinel").then_some(SentinelFailure::Login);
             return Err(Error::text("NOAUTH Authentication required."));
         }
         let allowed_when_subscribed =
@@ -179,6 +191,7 @@ impl Client {
             "auth" => {
                 let (user, password) = match args.len() {
                     2 if !tunables.has_password && self.login_error.is_none() => {
+                        self.failure = Some(SentinelFailure::Login);
                         return Err(Error::text(NO_PASSWORD_SET));
                     }
                     2 => (DEFAULT_USER, args.at(1)),
@@ -220,7 +233,7 @@ impl Client {
         Ok(Action::Continue)
     }
 
-    fn sentinel(&self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> Result<Action, Error> {
+    fn sentinel(&mut self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> Result<Action, Error> {
         // As in Sentinel, lookups are open to everyone, but a failover is not.
         if args.is(1, "failover") {
             self.check_users_current()?;
@@ -234,6 +247,10 @@ impl Client {
             user.check(command, request).map_err(|denied| {
                 Error::text(format!("NOPERM {}", denied.message(user, command, request, false)))
             })?;
+        }
+        if subcommands::looked_up_name(args).is_some_and(|name| self.shared.find_master_name(name).is_none())
+        {
+            self.failure = Some(SentinelFailure::UnknownMaster);
         }
         Ok(match subcommands::execute(&self.shared, args, reply)? {
             SideEffect::None => Action::Continue,
@@ -312,6 +329,7 @@ impl Client {
     fn authenticate(&mut self, user: &[u8], password: &[u8], tunables: &Tunables) -> Result<(), Error> {
         self.check_users_current()?;
         let Some(user) = tunables.users.authenticate(user, password) else {
+            self.failure = Some(SentinelFailure::Login);
             return Err(Error::text(WRONG_PASSWORD));
         };
         self.user = Some(user.name().clone());

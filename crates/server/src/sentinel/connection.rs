@@ -140,6 +140,7 @@ impl<B: Backend> Connection<B> {
                         Action::Failover => (self.facade.failover)(),
                         Action::Close => return false,
                     }
+                    self.client.count_failure(self.facade.backend.context());
                     self.has_backlog = self.reply.len() >= REPLIES_BYTES;
                 }
                 Ok(None) => return true,

@@ -29,6 +29,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
+use quorate_engine::metrics::Outcomes;
 use quorate_engine::session::{Backend, Names};
 use quorate_tls::Server;
 use tokio::net::TcpStream;
@@ -228,7 +229,11 @@ impl<B: Backend> Sentinel<B> {
             match acceptor {
                 None => connection::serve(facade, stream, peer, stop).await,
                 Some(acceptor) => {
-                    if let Some(stream) = acceptor.try_accept(stream, from, &stop).await {
+                    let on_rejection = |reason: &str| {
+                        let cause = format!("{} on the Sentinel port ({reason})", Outcomes::TLS_FAILED);
+                        facade.backend.context().note_failed_connection(&cause, &from.ip().to_string());
+                    };
+                    if let Some(stream) = acceptor.try_accept(stream, from, &stop, on_rejection).await {
                         connection::serve(facade, stream, peer, stop).await;
                     }
                 }

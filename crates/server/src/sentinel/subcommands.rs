@@ -76,6 +76,12 @@ pub(super) enum SideEffect {
     Failover,
 }
 
+/// Returns the master name, if the request is one with which clients discover the nodes.
+pub(super) fn looked_up_name(args: Args<'_>) -> Option<&[u8]> {
+    let lookups = ["get-master-addr-by-name", "master", "replicas", "slaves", "sentinels"];
+    args.get(2).filter(|_| lookups.iter().any(|lookup| args.is(1, lookup)))
+}
+
 /// Executes `SENTINEL`.
 pub(super) fn execute(shared: &Shared, args: Args<'_>, reply: &mut Reply) -> Result<SideEffect, Error> {
     let view = shared.view();

@@ -71,6 +71,12 @@ fn remedy(facts: &Facts, failed: &Ongoing) -> String {
         Outcomes::SCRIPT_ABORTED => "Scripts exceed a limit, such as `script-max-steps`, which the error in a \
                                      client's log names. Raise it, or split their work."
             .into(),
+        Outcomes::UNKNOWN_MASTER => "Add the master name that the clients use to `sentinel-names` on all nodes, and \
+                                     restart them one at a time."
+            .into(),
+        Outcomes::SENTINEL_LOGIN => "The Sentinel port has the cluster's users. Give the clients the cluster's \
+                                     password as their Sentinel password, or none unless `sentinel-auth` is set."
+            .into(),
         Outcomes::WRITES_PAUSED => format!("Unless a cutover is under way, run `CLIENT UNPAUSE` on {nodes}."),
         Outcomes::ALL_PAUSED => format!(
             "This pause holds every command, even the one that ends it. Wait for its timeout, or restart {nodes}, \
