@@ -29,13 +29,18 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects, authenticates if the address has a password, and checks that the server answers `PING`.
     pub(crate) fn open(address: &Address) -> Result<Connection, Error> {
+        Connection::open_with_timeout(address, REPLY_TIMEOUT)
+    }
+
+    /// As [`Connection::open`], with another time limit for replies.
+    pub(crate) fn open_with_timeout(address: &Address, timeout: Duration) -> Result<Connection, Error> {
         let (name, host) = (address.name(), address.host.as_str());
         let tls = address
             .tls
             .then(|| address.tls_client.clone().map_or_else(|| Client::load(&ClientOptions::default()), Ok));
         let tls = tls.transpose().map_err(|error| Error::Usage(error.to_string()))?;
         let tls = tls.as_ref().map(|client| (client, host));
-        let options = Options { connect_timeout: CONNECT_TIMEOUT, tls, ..Options::new(REPLY_TIMEOUT) };
+        let options = Options { connect_timeout: CONNECT_TIMEOUT.min(timeout), tls, ..Options::new(timeout) };
         let inner = quorate_client::Connection::connect((host, address.port), options);
         let inner = inner.map_err(Error::lost(format!("connecting to {name}")))?;
         let mut connection = Connection { name, inner };

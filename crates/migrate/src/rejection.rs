@@ -12,6 +12,8 @@ pub(crate) enum Rejection {
     NotReady,
     /// A script keeps it busy.
     Busy,
+    /// It requires a login.
+    NoLogin,
     /// The user may not touch this key.
     KeyForbidden,
     /// There is no such key.
@@ -43,6 +45,7 @@ impl Rejection {
         let (code, words) = text.split_once(' ').unwrap_or((&text, ""));
         match code {
             "clusterdown" | "loading" | "masterdown" | "nomasterlink" => Rejection::NotReady,
+            "noauth" => Rejection::NoLogin,
             "busy" => Rejection::Busy,
             "busykey" => Rejection::KeyExists,
             "wrongtype" => Rejection::WrongType,

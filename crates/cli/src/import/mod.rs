@@ -14,6 +14,7 @@ use quorate_migrate::config::{CONFIG_NOT_IMPORTED, note_left_behind};
 use quorate_migrate::files::{self, FileOptions};
 use quorate_migrate::{
     Address, Comparison, Databases, Error, Event, Observer, OnConflict, Target, Unsupported,
+    advise_on_sentinels,
 };
 use quorate_settings::printable;
 use serde_json::json;
@@ -152,6 +153,7 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
     }
     if let Some(source) = &source {
         note_left_behind(source, screen).map_err(failure)?;
+        advise_on_sentinels(source, false, screen);
     }
     let report = import_data(args, source, targets, screen)?;
     if args.file.is_some() {
@@ -169,6 +171,9 @@ fn import_with_config(
     screen: &mut Screen,
 ) -> Result<(), Failure> {
     let mut config = args.config.prepare(source.as_ref(), targets, args.dry_run, screen)?;
+    if let Some(source) = &source {
+        advise_on_sentinels(source, args.dry_run, screen);
+    }
     let has_data = !args.config.config_only && (args.file.is_some() || !args.dry_run);
     if !args.dry_run {
         if has_data {

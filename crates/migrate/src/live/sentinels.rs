@@ -32,6 +32,8 @@ const POLL_COST_FACTOR: u32 = 10;
 /// A Sentinel's view of a master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct View {
+    /// The host and port of the Sentinel itself.
+    sentinel: (String, String),
     address: String,
     epoch: String,
 }
@@ -73,6 +75,19 @@ impl Sentinels {
         self.id_prefixes.len()
     }
 
+    /// Returns the names under which they monitor the source.
+    pub(crate) fn master_names(&self) -> BTreeSet<&str> {
+        self.views.keys().map(|(_, name)| name.as_str()).collect()
+    }
+
+    /// Returns the addresses that they announce. Any client can publish a hello, so these get no credentials.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = Address> {
+        self.views.values().filter_map(|View { sentinel: (host, port), .. }| {
+            let (host, port) = (host.clone(), port.parse().ok()?);
+            Some(Address { host, port, user: None, password: None, ..self.source.clone() })
+        })
+    }
+
     /// Keeps the source responsive to the Sentinels until the guard is dropped.
     pub(crate) fn prevent_failover(&self) -> Result<Guard, Error> {
         let mut control = Connection::open(&self.source)?;
@@ -102,7 +117,11 @@ impl Sentinels {
         while self.hellos.receive_within(Duration::from_millis(1))?.is_some() {}
         let views = self.listen()?;
         for (key @ (_, name), view) in &views {
-            if self.views.get(key).is_some_and(|before| before != view) {
+            if self
+                .views
+                .get(key)
+                .is_some_and(|before| (&before.address, &before.epoch) != (&view.address, &view.epoch))
+            {
                 return Err(Error::Diverged(format!(
                     "Sentinel promoted {} to master of {name} during the cutover, so the target may be missing \
                      writes; import from the new master",
@@ -197,8 +216,12 @@ fn unidentified_error(source: &str) -> Error {
 fn parse_hello(message: &Value) -> Option<(String, String, View)> {
     let text = message.as_array()?.get(2)?.as_str()?;
     let fields: Vec<_> = text.split(',').collect();
-    let [_, _, id, _, name, host, port, epoch] = fields[..] else { return None };
-    let view = View { address: format!("{host}:{port}"), epoch: epoch.to_owned() };
+    let [own_host, own_port, id, _, name, host, port, epoch] = fields[..] else { return None };
+    let view = View {
+        sentinel: (own_host.to_owned(), own_port.to_owned()),
+        address: format!("{host}:{port}"),
+        epoch: epoch.to_owned(),
+    };
     Some((id.to_owned(), name.to_owned(), view))
 }
 
