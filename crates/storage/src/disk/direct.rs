@@ -18,7 +18,6 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rustix::fs::OFlags;
 
 /// The alignment of direct I/O. No device in use needs more.
 const BLOCK_BYTES: usize = 4096;
@@ -77,17 +76,17 @@ impl DirectIo {
 }
 
 /// Reopens the file with `O_DIRECT`, through its descriptor because it may have been renamed.
-fn open(file: &fs::File, extra_flags: OFlags) -> io::Result<fs::File> {
+fn open(file: &fs::File, extra_flags: i32) -> io::Result<fs::File> {
     fs::OpenOptions::new()
         .write(true)
-        .custom_flags((OFlags::DIRECT | extra_flags).bits() as i32)
+        .custom_flags(libc::O_DIRECT | extra_flags)
         .open(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 /// Writes whole blocks of zeros from `offset`. Returns the bytes written, which is 0 without direct I/O.
 pub(super) fn write_zeros(file: &fs::File, offset: u64, bytes: u64) -> io::Result<u64> {
     let bytes = bytes - bytes % BLOCK_BYTES as u64;
-    let Ok(direct) = open(file, OFlags::empty()) else { return Ok(0) };
+    let Ok(direct) = open(file, 0) else { return Ok(0) };
     let zeros = vec![0; CHUNK_BYTES + BLOCK_BYTES];
     let start = zeros.as_ptr().align_offset(BLOCK_BYTES).min(BLOCK_BYTES);
     let mut written = 0;
@@ -105,7 +104,8 @@ pub(super) fn write_zeros(file: &fs::File, offset: u64, bytes: u64) -> io::Resul
 
 impl Appender {
     fn open(file: &fs::File) -> io::Result<Appender> {
-        let direct = open(file, OFlags::DSYNC)?;
+        // rustix defines `OFlags::DSYNC` as `O_SYNC`, which also waits for a journal commit of the modification time.
+        let direct = open(file, libc::O_DSYNC)?;
         let file_bytes = direct.metadata()?.len();
         Ok(Appender {
             file: direct,
