@@ -132,6 +132,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    memory::disable_huge_pages();
     let result = match advice::parse::<Cli>().command {
         Command::Init(args) => setup::init::run(&args),
         Command::Install(args) => setup::install::run(&args),

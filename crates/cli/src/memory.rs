@@ -15,6 +15,14 @@ pub(crate) const ALLOCATOR: Allocator =
 /// The arena of all threads that store data. Only its own threads can fill the free slots in an arena's pages.
 const DATA_ARENA: u32 = 0;
 
+/// Disables transparent huge pages for this process, as Redis does. In the mode `always`, the kernel fills unused and
+/// freed ranges with huge pages, which count towards the memory limit and which jemalloc cannot release.
+pub(crate) fn disable_huge_pages() {
+    // Only emulators and sandboxes reject the call. The memory ceiling then follows the larger resident size.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
+}
+
 /// Starts jemalloc's background thread, which returns freed memory to the OS. Without it, purging happens only during
 /// allocations, so an idle node would keep the memory and count as full.
 pub(crate) fn configure_purging() {

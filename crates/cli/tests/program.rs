@@ -381,3 +381,11 @@ fn bench_fails_without_a_server() {
         assert_eq!(run_quorate(&format!("bench {address} {wrong}")).code, 2, "{wrong}");
     }
 }
+
+#[test]
+fn a_node_disables_transparent_huge_pages() {
+    let cluster = quorate_testkit::process::Cluster::start(env!("CARGO_BIN_EXE_quorate"), 1, &[]);
+    let pid = std::fs::read_to_string(cluster.nodes[0].data.join("lock")).expect("the lock names its holder");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.trim())).expect("the node runs");
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
+}
