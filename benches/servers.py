@@ -1,5 +1,6 @@
 """The servers and the load generator of the benchmarks, on top of tests/harness."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -11,7 +12,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from harness import Cluster, Ports, Process, Redis, Servers, call, until
+from file_system import journaled_directory
+from harness import Cluster, Ports, Process, Redis, Servers, call, http, until
 
 START_TIMEOUT = 120
 # What the threads of a node do, by their names.
@@ -69,10 +71,12 @@ def load(program: str, port: int, servers: Iterable[Process], seconds: float, *o
 
 
 class Testbed(Servers):
-    """Servers that inherit the whole environment, and are shut down gracefully."""
+    """Servers on a file system with a journal. They inherit the whole environment, and are shut down gracefully."""
 
-    def __init__(self, directory: str | pathlib.Path | None = None):
-        super().__init__(directory, signal.SIGTERM)
+    def __init__(self) -> None:
+        volume = contextlib.ExitStack()
+        super().__init__(volume.enter_context(journaled_directory()), signal.SIGTERM)
+        self.cleanup.push(volume)
         self.environment = dict(os.environ)
 
     def cluster(self, program: str, port: int, *flags: str, **options: Any) -> Cluster:
@@ -93,3 +97,24 @@ class Testbed(Servers):
         started = [self.redis(port, *aof), self.redis(port + 1, *replica), self.redis(port + 2, *replica)]
         until("two replicas", lambda: call(port, "INFO", "replication").count(b"state=online") == 2, START_TIMEOUT)
         return started
+
+    def etcd(self, port: int, program: str | pathlib.Path = "etcd") -> list[Process]:
+        """Three members, with client ports from `port`, and peer ports from `port` + 11."""
+        members = []
+        peers = ",".join(f"etcd-{node}=http://127.0.0.1:{port + 10 + node}" for node in (1, 2, 3))
+        for node in (1, 2, 3):
+            client, peer = f"http://127.0.0.1:{port + node - 1}", f"http://127.0.0.1:{port + 10 + node}"
+            options = {
+                "name": f"etcd-{node}",
+                "data-dir": str(self.directory / f"etcd-{node}"),
+                "listen-client-urls": client,
+                "advertise-client-urls": client,
+                "listen-peer-urls": peer,
+                "initial-advertise-peer-urls": peer,
+                "initial-cluster": peers,
+            }
+            flags = [f"--{name}={value}" for name, value in options.items()]
+            members.append(Process(self, f"etcd-{node}", program, *flags))
+        health = f"http://127.0.0.1:{port}/health"
+        until("etcd to start", lambda: self.check() or http(health)["health"] == "true", START_TIMEOUT, (OSError,))
+        return members

@@ -35,9 +35,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
-from harness import Process, http, until
+from harness import Process
 from picture import draw
-from servers import START_TIMEOUT, Figure, Testbed, cpu_seconds, load, spread, table
+from servers import Figure, Testbed, cpu_seconds, load, spread, table
 
 KEYS = 100_000
 # The table that each field of a `Figure` is printed in.
@@ -83,28 +83,6 @@ class Contender:
     is_etcd: bool = False
 
 
-def etcd(servers: Testbed, port: int) -> list[Process]:
-    """Three nodes; clients use this port, the others those behind it."""
-    members = []
-    peers = ",".join(f"etcd-{node}=http://127.0.0.1:{port + 10 + node}" for node in (1, 2, 3))
-    for node in (1, 2, 3):
-        client, peer = f"http://127.0.0.1:{port + node - 1}", f"http://127.0.0.1:{port + 10 + node}"
-        options = {
-            "name": f"etcd-{node}",
-            "data-dir": str(servers.directory / f"etcd-{node}"),
-            "listen-client-urls": client,
-            "advertise-client-urls": client,
-            "listen-peer-urls": peer,
-            "initial-advertise-peer-urls": peer,
-            "initial-cluster": peers,
-        }
-        flags = [f"--{name}={value}" for name, value in options.items()]
-        members.append(Process(servers, f"etcd-{node}", "etcd", *flags))
-    health = f"http://127.0.0.1:{port}/health"
-    until("etcd to start", lambda: servers.check() or http(health)["health"] == "true", START_TIMEOUT, (OSError,))
-    return members
-
-
 def contenders(servers: Testbed, quorate: str, before: str | None, valkey: str | None, port: int) -> list[Contender]:
     found = [
         Contender("Redis", port, [servers.redis(port)]),
@@ -114,7 +92,7 @@ def contenders(servers: Testbed, quorate: str, before: str | None, valkey: str |
     if valkey:
         found.append(Contender("Valkey", port + 30, [servers.redis(port + 30, program=valkey)]))
     if shutil.which("etcd") and shutil.which("wrk"):
-        found.append(Contender("etcd", port + 40, etcd(servers, port + 40), is_etcd=True))
+        found.append(Contender("etcd", port + 40, servers.etcd(port + 40), is_etcd=True))
     for name, program, at, options in (
         ("Quorate, before", before, port + 70, []),
         ("Quorate", quorate, port + 60, []),
