@@ -115,6 +115,16 @@ class Results:
             f"and {safe} times that of HA Redis with `appendfsync always` and `WAIT 1`."
         )
 
+    def durable_write(self) -> str:
+        name = "benchmark: single durable write"
+        ours, etcd = (self.find(name, rf"^\| 1 ms per write \| {row} .*\| (\S+)×")[0] for row in ("Quorate", "etcd"))
+        (version,) = self.find(name, r"with etcd (\S+)\.$")
+        return (
+            "On ext4 with a journal and an emulated disk that takes 1 ms per write, a single durable write takes "
+            f"{ours} times the physical limit of one round trip and one fsync. In etcd {version} it takes {etcd} times "
+            "that limit."
+        )
+
     def pauses(self) -> str:
         killed, silent = (self.find(f"benchmark: {how} leader", r"^median (\S+) s")[0] for how in ("killed", "silent"))
         return (
