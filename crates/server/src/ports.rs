@@ -112,7 +112,13 @@ async fn bind_clients(
     if plain.is_empty() && secure.is_none() && unix.is_none() {
         return Ok(None);
     }
-    Ok(Some(Listener { plain, tls: secure, unix, options: listener_options }))
+    Ok(Some(Listener {
+        plain,
+        tls: secure,
+        unix,
+        options: listener_options,
+        bound: std::time::Instant::now(),
+    }))
 }
 
 async fn bind_sentinel(

@@ -37,8 +37,8 @@ struct State {
     dated_back: Option<Instant>,
     /// The earliest moment at which the client may have closed its side, or the connection ended.
     left: Option<Instant>,
-    /// That was during a freeze of at least [`FREEZE_GRACE`].
-    has_left_unobserved: bool,
+    /// Its wait is unknown: it left during a freeze of at least [`FREEZE_GRACE`], or sent before the node accepted clients.
+    is_wait_unknown: bool,
     /// How long its input may have waited behind long reads. As in Redis, that costs a client without replies nothing.
     behind_reads: Duration,
     /// When its own last long read ended. The client has requested that wait, so it makes no write late.
@@ -62,6 +62,11 @@ impl Presence {
         }
     }
 
+    /// Records that its first request has waited in the listen backlog of the starting node, for up to this long.
+    pub fn note_listen_backlog(&self, wait_max: Duration) {
+        self.state.lock().is_wait_unknown = wait_max >= WAIT_MIN;
+    }
+
     /// Records that more input has arrived behind the requests that are being executed.
     pub fn note_input(&self) {
         self.state.lock().last_input = Some(Instant::now());
@@ -73,7 +78,7 @@ impl Presence {
         let age = self.stalls.input_age(state.own_read_end);
         if state.left.is_none() {
             state.left = Some(age.arrival);
-            state.has_left_unobserved = age.frozen >= FREEZE_GRACE;
+            state.is_wait_unknown |= age.frozen >= FREEZE_GRACE;
         }
     }
 
@@ -128,7 +133,7 @@ impl Presence {
         let Some(left) = state.left else { return false };
         // Later input proves nothing: it may be another request of a shared connection, or `QUIT`.
         let sent = state.last_input.map_or(received, |last| last.min(received));
-        let is_late = if expects_reply && (state.has_left_unobserved || left - sent >= WAIT_MIN) {
+        let is_late = if expects_reply && (state.is_wait_unknown || left - sent >= WAIT_MIN) {
             self.delay(&state, received) >= WAIT_MIN
         } else {
             self.stalls.since(received) >= failover_max.saturating_add(state.behind_reads)

@@ -4,6 +4,7 @@
 //! out of resources.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::path::Path;
@@ -28,7 +29,7 @@ use super::meter;
 use super::tls::TlsAcceptor;
 use super::unix::UnixSocket;
 use crate::descriptors::{ConnectionLimit, ConnectionPermit};
-use crate::multi_listener::{ACCEPT_BACKOFF, MultiListener};
+use crate::multi_listener::{ACCEPT_BACKOFF, BACKLOG, MultiListener};
 
 /// How long a shutdown waits for cancelled connections. One that runs a read-only script cannot be interrupted.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -71,6 +72,8 @@ pub(crate) struct Listener {
     pub(crate) tls: Option<(MultiListener, Arc<Server>)>,
     pub(crate) unix: Option<UnixSocket>,
     pub(crate) options: ListenerOptions,
+    /// When the sockets began to queue connections.
+    pub(crate) bound: Instant,
 }
 
 impl Listener {
@@ -82,7 +85,7 @@ impl Listener {
         tasks: CriticalTasks,
         shutdown: CancellationToken,
     ) {
-        let Listener { plain, tls, unix, options } = self;
+        let Listener { plain, tls, unix, options, bound } = self;
         let connections = TaskTracker::new();
         let now = CancellationToken::new();
         let shared = Arc::new(Shared {
@@ -95,6 +98,7 @@ impl Listener {
         let running = TaskTracker::new();
         let loops = tasks.until(&shutdown, &running);
         for socket in plain.into_sockets() {
+            shared.accept_backlog(&socket, bound);
             loops.spawn("client port", accept_tcp(socket, shared.clone(), None));
         }
         if let Some((sockets, server)) = tls {
@@ -181,7 +185,18 @@ impl<B: Backend> Shared<B> {
         Ok(session)
     }
 
-    fn spawn_tcp(&self, mut stream: TcpStream, peer: SocketAddr) {
+    /// Accepts the connections that have queued up since `bound`. Their clients may have timed out already.
+    fn accept_backlog(&self, socket: &TcpListener, bound: Instant) {
+        for (stream, peer) in (0..BACKLOG).map_while(|_| SockRef::from(socket).accept().ok()) {
+            let stream = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream.into()));
+            let (Ok(stream), Some(peer)) = (stream, peer.as_socket()) else { continue };
+            let has_sent = SockRef::from(&stream).peek(&mut [MaybeUninit::uninit()]).is_ok();
+            self.spawn_tcp(stream, peer, if has_sent { bound.elapsed() } else { Duration::ZERO });
+        }
+    }
+
+    /// Spawns a connection, whose first request may have been waiting for `wait_max`.
+    fn spawn_tcp(&self, mut stream: TcpStream, peer: SocketAddr, wait_max: Duration) {
         let Some(permit) = self.acquire_permit() else {
             let _ = stream.try_write(TOO_MANY.as_bytes());
             return;
@@ -191,6 +206,7 @@ impl<B: Backend> Shared<B> {
             // The write is best effort.
             Err(reason) => return drop(stream.try_write(reason.to_string().as_bytes())),
         };
+        session.client().presence.note_listen_backlog(wait_max);
         if let Err(error) = configure_socket(&stream, session.tunables()) {
             tracing::debug!(%peer, %error, "cannot configure a client socket");
             return;
@@ -276,7 +292,7 @@ async fn accept_tcp<B: Backend>(socket: TcpListener, shared: Arc<Shared<B>>, acc
             accepted = socket.accept() => accepted,
         };
         match (accepted, &acceptor) {
-            (Ok((stream, peer)), None) => shared.spawn_tcp(stream, peer),
+            (Ok((stream, peer)), None) => shared.spawn_tcp(stream, peer, Duration::ZERO),
             (Ok((stream, peer)), Some(acceptor)) => shared.spawn_tls(stream, peer, acceptor),
             (Err(error), _) => back_off(shared.backend.context(), &error).await,
         }

@@ -268,3 +268,20 @@ async fn a_pipe_survives_a_long_read_between_its_writes() {
         assert_eq!((leader.requests(0), dropped(&batcher)), (1, 0), "{read:?}, {is_silent}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_may_have_given_up_in_the_listen_backlog() {
+    for (wait_max, is_silent, requests) in
+        [(SECOND / 100, false, 1), (SECOND / 10, false, 0), (SECOND / 10, true, 1)]
+    {
+        let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+        batcher.connect(None);
+        let client = client(&batcher);
+        client.presence.note_listen_backlog(wait_max);
+        let _reply = submit(&batcher, &client, one_write(is_silent)).await;
+        client.note_input_ended();
+        advance(SECOND / 2).await;
+        batcher.connect(Some(Box::new(leader.clone())));
+        assert_eq!(leader.requests(0), requests, "{wait_max:?}, {is_silent}");
+    }
+}
