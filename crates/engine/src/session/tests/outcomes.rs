@@ -53,7 +53,7 @@ async fn only_the_work_of_an_application_counts() {
 
 #[tokio::test]
 async fn a_rare_success_of_a_failing_connection_does_not_count() {
-    let rounds = |failures: usize| format!("{}GET k\n", "JSON.GET k\n".repeat(failures)).repeat(3);
+    let rounds = |failures: usize| format!("{}GET k\n", "EVALSHA_RO none 0\n".repeat(failures)).repeat(3);
     assert_eq!(outcomes("SET k v", &rounds(1)).await.0, 3);
     assert_eq!(outcomes("SET k v", &rounds(99)).await.0, 0);
 }
