@@ -64,7 +64,9 @@ class Guest(Process):
         has_fsync: bool,
     ):
         # If the node exits, the kernel panics and qemu exits. The panic is not printed, so the node has the last lines.
-        kernel = "console=ttyS0 loglevel=0 panic=-1 mitigations=off cryptomgr.notests no_timer_check tsc=reliable"
+        kernel = "console=ttyS0 loglevel=0 panic=-1 mitigations=off cryptomgr.notests no_timer_check"
+        # On a busy host the kernel miscalibrates the TSC, and its clock would run many times too fast.
+        kernel += " tsc=unstable"
         variables = f"FILE_SYSTEM={file_system}" + ("" if has_fsync else f" PRELOAD=/{NO_FSYNC}")
         node = "--node=1 --peers=1=127.0.0.1:16379 --peer-bind=127.0.0.1:16379 --protected-mode=no"
         timeouts = f"--heartbeat=1s --election=6s --hold-max={TIMEOUT}s"
