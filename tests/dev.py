@@ -9,10 +9,11 @@ from collections.abc import Iterator
 from typing import Any, Self
 
 from harness import Failed, http
+from harness.installation import Installation
 
 
 class Report:
-    """What `dev` has written to a file so far."""
+    """What `dev` or tests/production has written to a file so far."""
 
     def __init__(self, log: pathlib.Path):
         self.log = log
@@ -38,7 +39,12 @@ class Report:
     def ask(self, node: int, path: str, body: object = None) -> Any:
         """Returns the JSON of a /v1 route, True for another route, and None after an error."""
         with contextlib.suppress(OSError):
-            response = http(self.started(node)["admin"] + path, "GET" if body is None else "POST", body, timeout=10)
+            started, method = self.started(node), "GET" if body is None else "POST"
+            if "installation" in started:
+                installation = Installation(started["host"], pathlib.Path(started["installation"]))
+                response = installation.api(path, method, body, timeout=10)
+            else:
+                response = http(started["admin"] + path, method, body, timeout=10)
             return (response or {}) if path.startswith("/v1") else True
         return None
 

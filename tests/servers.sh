@@ -6,6 +6,9 @@
 #   COMMAND… & at_end_stop $!             a process that ends with the suite
 #   await_redis PORT PROCESS LOG          returns when that process answers there
 #   start_cluster PROGRAM LOG FLAG…       runs `quorate dev` with these flags; returns when all nodes serve
+#   start_production PROGRAM LOG PORT …   likewise tests/production, in $data; exports APP_USER and APP_PASSWORD
+#   as_admin PORT COMMAND…                redis-cli as the default user of that cluster
+#   check_no_denials PORT…                prints the requests that these nodes have denied since the last call, and fails if any
 
 started=()
 declare -A start_times=()
@@ -51,10 +54,38 @@ await_redis() {
 }
 
 start_cluster() {
-    local program=$1 log=$2 process
-    shift 2
+    start_supervisor "$2" "$1" dev --json "${@:3}"
+}
+
+start_production() {
+    start_supervisor "$2" env "QUORATE=$1" "$(dirname "${BASH_SOURCE[0]}")/production" "$data" "${@:3}"
+    grep -v '^{' "$2"
+    # shellcheck source=/dev/null
+    . "$data/login"
+}
+
+as_admin() {
+    REDISCLI_AUTH=$(cat "$data/quorate-cluster/password") redis-cli -e -p "$@"
+}
+
+check_no_denials() {
+    local port denied status=0
+    for port in "$@"; do
+        denied=$(as_admin "$port" ACL LOG) && as_admin "$port" ACL LOG RESET >/dev/null || return
+        [ -z "$denied" ] && continue
+        echo "FAILED port $port denied requests: $(grep -xA1 -e reason -e object <<<"$denied" | paste -sd' ')"
+        status=1
+    done
+    return "$status"
+}
+
+start_supervisor() {
+    local log=$1 process
+    shift
+    # The log of an earlier run must not count.
+    : >"$log"
     # In a session of its own: a signal to the suite must not end the cluster before its clients.
-    setsid "$program" dev --json "$@" </dev/null >"$log" 2>&1 &
+    setsid "$@" </dev/null >"$log" 2>&1 &
     process=$!
     at_end_stop "$process"
     # Its own check is over then, and nobody else writes. It ends by itself if it does not come up in time.

@@ -2,6 +2,7 @@
 
 import json
 import socket
+import ssl
 import urllib.request
 from collections.abc import Sequence
 from typing import Any, Self
@@ -19,14 +20,21 @@ def encode(*arguments: object) -> bytes:
 
 
 class Client:
-    """One connection to a port on loopback. Call it with a command's arguments. It never reconnects.
+    """One connection to a port, by default on loopback. Call it with a command's arguments. It never reconnects.
 
     Replies are bytes, integers, lists or None. After an `OSError`, the outcome of a write is unknown.
     """
 
-    def __init__(self, port: int, password: str | None = None, user: str = "default", timeout: float | None = 30):
+    def __init__(
+        self,
+        port: int,
+        password: str | None = None,
+        user: str = "default",
+        timeout: float | None = 30,
+        host: str = "127.0.0.1",
+    ):
         self.port = port
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout)
+        self.socket = socket.create_connection((host, port), timeout)
         self.stream = self.socket.makefile("rb")
         if password:
             self("AUTH", user, password)
@@ -89,7 +97,14 @@ def call(port: int, *command: object, timeout: float | None = 30) -> Any:
         return client(*command)
 
 
-def http(url: str, method: str = "GET", body: object = None, token: str | None = None, timeout: float = 30) -> Any:
+def http(
+    url: str,
+    method: str = "GET",
+    body: object = None,
+    token: str | None = None,
+    timeout: float = 30,
+    tls: ssl.SSLContext | None = None,
+) -> Any:
     """Returns a JSON object parsed, and any other response as text. An error status raises an `OSError`."""
     request = urllib.request.Request(url, method=method)
     if body is not None:
@@ -97,6 +112,8 @@ def http(url: str, method: str = "GET", body: object = None, token: str | None =
         request.add_header("Content-Type", "application/json")
     if token:
         request.add_header("Authorization", f"Bearer {token}")
-    with urllib.request.urlopen(request, timeout=timeout) as response:
+    # The servers are local, but `no_proxy` seldom lists addresses such as 127.0.0.2.
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+    with opener.open(request, timeout=timeout) as response:
         text = response.read().decode()
     return json.loads(text) if text.startswith("{") else text

@@ -18,11 +18,12 @@ class Unsupported(Exception):
 
 @contextlib.contextmanager
 def journaled_volume(
-    mount_point: pathlib.Path, size_bytes: int = VOLUME_BYTES, image: pathlib.Path | None = None
+    mount_point: pathlib.Path, size_bytes: int = VOLUME_BYTES, image: pathlib.Path | None = None, flushes: bool = True
 ) -> Iterator[pathlib.Path]:
     """Mounts a new file system from a loop device, and yields `mount_point`. Raises `Unsupported` if it cannot.
 
     `image` is an existing file to format, which keeps its size. The default is a sparse file beside the mount point.
+    Without `flushes`, an fsync commits the journal as usual, but does not wait for the disk under the image.
     """
     mount_point.mkdir(parents=True, exist_ok=True)
     with tempfile.NamedTemporaryFile(dir=mount_point.parent, suffix=".img") as sparse:
@@ -32,7 +33,7 @@ def journaled_volume(
         options = ["-O", "has_journal", "-J", f"size={JOURNAL_MEGABYTES}", "-E", "lazy_itable_init=0"]
         _run("mkfs.ext4", "-q", "-F", "-b", "4096", "-T", "largefile", *options, image)
         # The kernel frees the loop device, and with it the deleted image, at the unmount.
-        _run("mount", "-t", "ext4", "-o", "loop", image, mount_point)
+        _run("mount", "-t", "ext4", "-o", f"loop,barrier={int(flushes)}", image, mount_point)
     try:
         yield mount_point
     finally:
