@@ -21,31 +21,32 @@ int main(int argc, char **argv) {
     struct timeval patience = {20, 0};
     redisContext *c = redisConnectWithTimeout("127.0.0.1", atoi(argv[1]), patience);
     if (!c || c->err) fail("connect", c ? c->errstr : "no memory");
+    freeReplyObject(call(c, "AUTH", REDIS_REPLY_STATUS, "AUTH %s %s", getenv("APP_USER"), getenv("APP_PASSWORD")));
 
-    redisReply *reply = call(c, "SET", REDIS_REPLY_STATUS, "SET %s %s", "hiredis:key", "value with spaces");
+    redisReply *reply = call(c, "SET", REDIS_REPLY_STATUS, "SET %s %s", "app:hiredis:key", "value with spaces");
     freeReplyObject(reply);
-    reply = call(c, "GET", REDIS_REPLY_STRING, "GET %s%s", "hiredis:key", "");
+    reply = call(c, "GET", REDIS_REPLY_STRING, "GET %s%s", "app:hiredis:key", "");
     if (strcmp(reply->str, "value with spaces")) fail("GET", reply->str);
     freeReplyObject(reply);
-    reply = call(c, "missing", REDIS_REPLY_NIL, "GET %s%s", "hiredis:", "missing");
+    reply = call(c, "missing", REDIS_REPLY_NIL, "GET %s%s", "app:hiredis:", "missing");
     freeReplyObject(reply);
-    reply = call(c, "error", REDIS_REPLY_ERROR, "HGET %s %s", "hiredis:key", "field");
+    reply = call(c, "error", REDIS_REPLY_ERROR, "HGET %s %s", "app:hiredis:key", "field");
     if (strncmp(reply->str, "WRONGTYPE", 9)) fail("error", reply->str);
     freeReplyObject(reply);
 
     /* Binary safe. */
     const char binary[] = {'a', 0, '\r', '\n', 'b'};
-    reply = redisCommand(c, "SET hiredis:binary %b", binary, sizeof binary);
+    reply = redisCommand(c, "SET app:hiredis:binary %b", binary, sizeof binary);
     freeReplyObject(reply);
-    reply = redisCommand(c, "GET hiredis:binary");
+    reply = redisCommand(c, "GET app:hiredis:binary");
     if (!reply || reply->len != sizeof binary || memcmp(reply->str, binary, sizeof binary)) fail("binary", "other bytes");
     freeReplyObject(reply);
 
     /* A long pipeline keeps its order, reads between writes included. */
-    freeReplyObject(redisCommand(c, "DEL hiredis:counter"));
+    freeReplyObject(redisCommand(c, "DEL app:hiredis:counter"));
     for (int i = 0; i < 1000; i++) {
-        redisAppendCommand(c, "INCR hiredis:counter");
-        redisAppendCommand(c, "GET hiredis:counter");
+        redisAppendCommand(c, "INCR app:hiredis:counter");
+        redisAppendCommand(c, "GET app:hiredis:counter");
     }
     for (int i = 1; i <= 1000; i++) {
         if (redisGetReply(c, (void **)&reply) != REDIS_OK || reply->integer != i) fail("pipeline INCR", c->errstr);

@@ -2,20 +2,19 @@
 // nodes. Then all of them are overdue, and one script frees every slot.
 import Bottleneck from "bottleneck";
 import Redis from "ioredis";
-import { PORTS, expect, fail, until } from "./programs.mjs";
+import { LOGIN, PORTS, expect, fail, until } from "./programs.mjs";
 
 const JOBS = 5_000;
 const DB = 10;
 
-const redis = new Redis({ port: PORTS[0], db: DB });
-await redis.flushdb();
+const redis = new Redis({ port: PORTS[0], db: DB, ...LOGIN });
 const limiters = PORTS.map((port) => {
     const limiter = new Bottleneck({
         id: "large",
         maxConcurrent: JOBS,
         datastore: "ioredis",
         Redis,
-        clientOptions: { port, db: DB },
+        clientOptions: { port, db: DB, ...LOGIN },
     });
     limiter.on("error", (error) => fail(`an error of the limiter: ${error?.stack ?? error}`));
     return limiter;

@@ -6,9 +6,9 @@
 // when a blocking pop takes a second longer than it asked for, as it does now and then during an election on a slow
 // machine: that is no failure.
 import { FlowProducer, Queue, QueueEvents, Worker } from "bullmq";
-import { PORTS, count, expect, fail, killed, until } from "./programs.mjs";
+import { LOGIN, PORTS, count, expect, fail, killed, until } from "./programs.mjs";
 
-const connection = (number) => ({ port: PORTS[number % 2], db: 6, maxRetriesPerRequest: null });
+const connection = (number) => ({ port: PORTS[number % 2], db: 6, maxRetriesPerRequest: null, ...LOGIN });
 const runs = new Map();
 const troubles = [];
 const note = (what) => (error) => troubles.push(`${what}: ${error?.message ?? error}`);
@@ -25,12 +25,12 @@ async function work(job) {
     return job.data.number * 2;
 }
 
-const queues = [0, 1].map((number) => new Queue("work", { connection: connection(number) }));
+const queues = [0, 1].map((number) => new Queue("work", { prefix: "app", connection: connection(number) }));
 await queues[0].obliterate({ force: true });
-const events = new QueueEvents("work", { connection: connection(1) });
+const events = new QueueEvents("work", { prefix: "app", connection: connection(1) });
 events.on("stalled", ({ jobId }) => troubles.push(`job ${jobId} stalled`));
 await events.waitUntilReady();
-const workers = [0, 1].map((number) => new Worker("work", work, { connection: connection(number), concurrency: 8 }));
+const workers = [0, 1].map((number) => new Worker("work", work, { prefix: "app", connection: connection(number), concurrency: 8 }));
 for (const each of [...queues, ...workers, events]) each.on("error", note("an error"));
 for (const worker of workers) await worker.waitUntilReady();
 
@@ -51,7 +51,7 @@ for (let number = 0; number < count(250, 5_000) || killed() < 2; number++) {
         await until("workers keep pace", async () => (await queue.getWaitingCount()) < 40);
     }
 }
-const flow = new FlowProducer({ connection: connection(0) });
+const flow = new FlowProducer({ prefix: "app", connection: connection(0) });
 const children = [1, 2, 3, 4].map((number) => ({ name: "child", queueName: "work", data: { number } }));
 const sum = await flow.add({ name: "sum", queueName: "work", data: { number: 0 }, children });
 for (const { data } of children) expected.set(`child:${data.number}`, 1);

@@ -1,15 +1,14 @@
 // BullMQ's `clean` on a queue with a million waiting jobs. `Queue.clean` removes 10,000 jobs with each script. Without
 // that limit, as BullMQ's Python client calls it, one script inspects or removes all of them.
 import { Queue } from "bullmq";
-import { PORTS, expect } from "./programs.mjs";
+import { LOGIN, PORTS, expect } from "./programs.mjs";
 
 const WAITING = Number(process.env.BULLMQ_JOBS ?? 1_000_000);
 const BATCH = 10_000;
 const HOUR = 3_600_000;
 
-const queue = new Queue("clean", { connection: { port: PORTS[0], db: 10, maxRetriesPerRequest: null } });
+const queue = new Queue("clean", { prefix: "app", connection: { port: PORTS[0], db: 10, maxRetriesPerRequest: null, ...LOGIN } });
 const redis = await queue.client;
-await redis.flushdb();
 
 // Adding each job would take most of the time, so the others are copies of the first.
 await queue.add("job", {}, { jobId: "job-0" });
@@ -34,7 +33,7 @@ const results = [
     await timed("one script for the rest", WAITING - BATCH, () => queue.scripts.cleanJobsInSet("wait", Date.now(), 0)),
 ];
 expect("waiting jobs at the end", 0, await queue.getWaitingCount());
-expect("keys of jobs", [], await redis.keys(queue.toKey("job-*")));
+expect("keys of jobs", [], await redis.scanStream({ match: queue.toKey("job-*") }).flatMap((keys) => keys).toArray());
 
 await queue.close();
 console.log(`${WAITING} waiting jobs; ${results.join(", ")}`);

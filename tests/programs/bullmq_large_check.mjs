@@ -2,18 +2,17 @@
 // an LREM for each. Further scripts promote, clean and drain thousands of jobs in one call.
 import { randomUUID } from "node:crypto";
 import { FlowProducer, Queue } from "bullmq";
-import { PORTS, expect } from "./programs.mjs";
+import { LOGIN, PORTS, expect } from "./programs.mjs";
 
 const CHILDREN = 10_000;
 const WAITING = 20_000;
 const DELAYED = 2_000;
 const BULK = 1_000;
 
-const connection = (number) => ({ port: PORTS[number % 2], db: 9, maxRetriesPerRequest: null });
-const queue = new Queue("large", { connection: connection(0) });
-const flows = new FlowProducer({ connection: connection(1) });
+const connection = (number) => ({ port: PORTS[number % 2], db: 9, maxRetriesPerRequest: null, ...LOGIN });
+const queue = new Queue("large", { prefix: "app", connection: connection(0) });
+const flows = new FlowProducer({ prefix: "app", connection: connection(1) });
 const redis = await queue.client;
-await redis.flushdb();
 
 async function add(count, options) {
     for (let added = 0; added < count; added += BULK) {

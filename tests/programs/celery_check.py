@@ -13,7 +13,7 @@ import time
 
 import redis
 
-from programs import PORTS, WORK, Kills, count, expect, fail, until
+from programs import LOGIN, PORTS, WORK, Kills, count, expect, fail, until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -38,8 +38,6 @@ def client(port):
 
 
 def main():
-    node = redis.Redis(port=PORTS[0])
-    node.flushall()
     workers = {"a": start_worker("a", PORTS[0]), "b": start_worker("b", PORTS[1])}
     try:
         for name in workers:
@@ -87,7 +85,7 @@ def run(workers):
             lines = [line for line in log_of(name).splitlines() if trouble in line]
             if lines:
                 fail(f"worker {name} met trouble: {lines[:5]}")
-    runs = {field.decode(): int(times) for field, times in redis.Redis(port=PORTS[1], db=2).hgetall("runs").items()}
+    runs = {field.decode(): int(times) for field, times in redis.Redis(port=PORTS[1], db=2, **LOGIN).hgetall("app:runs").items()}
     expected = {f"square:{number}": 1 for number in range(len(squares))}
     expected.update({f"square:0x{number:x}": 1 for number, _ in later})
     expected.update({f"third:{number}": 3 for number in range(0, len(squares), 50)})

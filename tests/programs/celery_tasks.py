@@ -5,10 +5,14 @@ import os
 import redis
 from celery import Celery
 
+from programs import LOGIN, url
+
 PORT = int(os.environ["QUORATE_PORT"])
 
-app = Celery("programs", broker=f"redis://127.0.0.1:{PORT}/0", backend=f"redis://127.0.0.1:{PORT}/1")
+app = Celery("programs", broker=url(PORT, 0), backend=url(PORT, 1))
 app.conf.update(
+    broker_transport_options={"global_keyprefix": "app:"},
+    result_backend_transport_options={"global_keyprefix": "app:"},
     broker_connection_retry_on_startup=True,
     # A worker that loses its connection says so in its log and ends what it does: here it must not.
     worker_cancel_long_running_tasks_on_connection_loss=True,
@@ -18,8 +22,8 @@ app.conf.update(
 )
 
 # Which tasks ran, and how often, as the tasks themselves count it.
-counts = redis.Redis(port=PORT, db=2)
-RUNS = "runs"
+counts = redis.Redis(port=PORT, db=2, **LOGIN)
+RUNS = "app:runs"
 
 
 @app.task

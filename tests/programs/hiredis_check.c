@@ -30,6 +30,9 @@ static redisContext *connect_to(int port) {
         printf("FAILED no connection to port %d\n", port);
         exit(1);
     }
+    redisReply *reply = redisCommand(node, "AUTH %s %s", getenv("APP_USER"), getenv("APP_PASSWORD"));
+    if (!reply || reply->type != REDIS_REPLY_STATUS) fail("AUTH", node, reply);
+    freeReplyObject(reply);
     return node;
 }
 
@@ -53,16 +56,15 @@ int main(void) {
     redisContext *waiting = connect_to(ports[0]);
     for (int i = 0; i < 2; i++) run(nodes[i], "SELECT 10", 0);
     run(waiting, "SELECT 10", 0);
-    run(nodes[0], "FLUSHDB", 0);
 
     for (; rounds < rounds_min || kills() - before < 2; rounds++) {
         redisContext *node = nodes[rounds % 2], *other = nodes[1 - rounds % 2];
         redisReply *reply;
-        redisAppendCommand(waiting, "BLPOP queue 60");
+        redisAppendCommand(waiting, "BLPOP app:queue 60");
         if (redisBufferWrite(waiting, NULL) != REDIS_OK) fail("BLPOP", waiting, NULL);
         for (int i = 0; i < PIPELINED; i++) {
-            redisAppendCommand(node, "INCR exact");
-            redisAppendCommand(node, "GET exact");
+            redisAppendCommand(node, "INCR app:exact");
+            redisAppendCommand(node, "GET app:exact");
         }
         for (long i = 1; i <= PIPELINED; i++) {
             long expected = rounds * PIPELINED + i;
@@ -73,8 +75,8 @@ int main(void) {
             }
             freeReplyObject(reply);
         }
-        if (run(other, "GET exact", 0) != (rounds + 1) * PIPELINED) fail("GET on the other node", other, NULL);
-        run(other, "RPUSH queue %ld", rounds);
+        if (run(other, "GET app:exact", 0) != (rounds + 1) * PIPELINED) fail("GET on the other node", other, NULL);
+        run(other, "RPUSH app:queue %ld", rounds);
         if (redisGetReply(waiting, (void **)&reply) != REDIS_OK || reply->type != REDIS_REPLY_ARRAY ||
             reply->elements != 2 || atol(reply->element[1]->str) != rounds) {
             fail("BLPOP", waiting, reply);

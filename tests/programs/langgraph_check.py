@@ -12,7 +12,7 @@ from langgraph.checkpoint.conformance import checkpointer_test, validate
 from langgraph.graph import START, StateGraph
 from langgraph.types import Command, interrupt
 from langgraph_checkpoint_aws import ValkeySaver
-from programs import PORTS, Kills, count, expect
+from programs import LOGIN, PORTS, Kills, count, expect
 from valkey import Valkey
 
 DB = 11
@@ -47,7 +47,8 @@ class Conversation(TypedDict):
 def check_conformance(node: Valkey) -> None:
     @checkpointer_test(name="ValkeySaver")
     async def saver() -> AsyncIterator[ValkeySaver]:
-        node.flushdb()
+        if keys := list(node.scan_iter(count=1000)):
+            node.delete(*keys)
         yield AwaitableSaver(node)
 
     results = asyncio.run(validate(saver)).results.values()
@@ -66,7 +67,7 @@ def check_conversation(graphs: list[Any], thread: str) -> None:
 
 
 def main() -> None:
-    nodes = [Valkey(port=port, db=DB) for port in PORTS]
+    nodes = [Valkey(port=port, db=DB, **LOGIN) for port in PORTS]
     builder = StateGraph(Conversation)
     builder.add_node("ask", lambda _: {"answers": [interrupt("next")]})
     builder.add_edge(START, "ask")

@@ -11,7 +11,7 @@ import time
 
 import redis
 
-from programs import PORTS, Kills, count, expect, fail, until
+from programs import LOGIN, PORTS, Kills, count, expect, fail, until
 
 DB = 5
 
@@ -63,12 +63,12 @@ end
 return 0
 """
 
-QUEUE, DELAYED, RESERVED, NOTIFY = "queues:q", "queues:q:delayed", "queues:q:reserved", "queues:q:notify"
+QUEUE, DELAYED, RESERVED, NOTIFY = "app:queues:q", "app:queues:q:delayed", "app:queues:q:reserved", "app:queues:q:notify"
 failures = []
 
 
 def client(number):
-    return redis.Redis(port=PORTS[number % 2], db=DB, socket_timeout=90, decode_responses=True)
+    return redis.Redis(port=PORTS[number % 2], db=DB, socket_timeout=90, decode_responses=True, **LOGIN)
 
 
 class Worker:
@@ -110,19 +110,18 @@ class Worker:
 
     def exclusively(self, number):
         """Counts up what only the owner of a lock may touch."""
-        while not self.node.set("cache:lock", f"{self.name}:{number}", nx=True, ex=60):
+        while not self.node.set("app:cache:lock", f"{self.name}:{number}", nx=True, ex=60):
             time.sleep(0.002)
-        value = int(self.node.get("guarded") or 0)
-        self.node.set("guarded", value + 1)
+        value = int(self.node.get("app:guarded") or 0)
+        self.node.set("app:guarded", value + 1)
         self.locked += 1
-        if self.unlock(keys=["cache:lock"], args=["another"]) != 0:
+        if self.unlock(keys=["app:cache:lock"], args=["another"]) != 0:
             failures.append("a lock was given up for somebody else")
-        if self.unlock(keys=["cache:lock"], args=[f"{self.name}:{number}"]) != 1:
+        if self.unlock(keys=["app:cache:lock"], args=[f"{self.name}:{number}"]) != 1:
             failures.append("a lock was lost")
 
 
 def main():
-    client(0).flushdb()
     killed, jobs_min, stop = Kills(), count(200, 10_000), threading.Event()
     workers = [Worker(number, stop) for number in range(4)]
     nodes = [client(number) for number in range(2)]
@@ -146,7 +145,7 @@ def main():
         for job, times in worker.done.items():
             done[job] = done.get(job, 0) + times
     expect("how often jobs were done", {job: 1 for job in range(jobs)}, done)
-    expect("increments under a lock", jobs, int(nodes[1].get("guarded")))
+    expect("increments under a lock", jobs, int(nodes[1].get("app:guarded")))
     print(f"{jobs} jobs, each done once, {jobs} locked increments, over {killed.seen()} dead leaders")
 
 

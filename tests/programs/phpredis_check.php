@@ -23,6 +23,8 @@ function connect(int $port): Redis
     $node->connect('127.0.0.1', $port, 5.0, null, 0, 90.0);
     // A closed connection is to be an error, not a second try.
     $node->setOption(Redis::OPT_MAX_RETRIES, 0);
+    $node->auth([getenv('APP_USER'), getenv('APP_PASSWORD')]);
+    $node->setOption(Redis::OPT_PREFIX, 'app:');
     $node->select(9);
     return $node;
 }
@@ -33,7 +35,6 @@ set_exception_handler(function (Throwable $error): void {
 });
 
 $nodes = array_map('connect', $ports);
-$nodes[0]->flushDB();
 $before = kills();
 $ids = array_map(fn (Redis $node) => $node->client('id'), $nodes);
 
@@ -61,7 +62,7 @@ expect('a list', array_map('strval', range(1, $rounds)), $nodes[0]->lRange('list
 expect('keys', $rounds, count((function (Redis $node): array {
     $node->setOption(Redis::OPT_SCAN, Redis::SCAN_RETRY);
     $found = [];
-    for ($cursor = null; ($keys = $node->scan($cursor, 'cache:*', 100)) !== false;) {
+    for ($cursor = null; ($keys = $node->scan($cursor, 'app:cache:*', 100)) !== false;) {
         $found += array_flip($keys);
     }
     return $found;

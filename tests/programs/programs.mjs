@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 
 export const PORTS = process.env.QUORATE_SURVIVORS.split(",").map(Number);
+export const LOGIN = { username: process.env.APP_USER, password: process.env.APP_PASSWORD };
 export const LONG = process.env.QUORATE_LONG === "1";
 // For one wait, in milliseconds; a machine under load is slow.
 const PATIENCE = 90_000;

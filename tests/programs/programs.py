@@ -6,9 +6,15 @@ import time
 
 PORTS = [int(port) for port in os.environ["QUORATE_SURVIVORS"].split(",")]
 WORK = os.environ["QUORATE_WORK"]
+# Without these variables, the programs do not log in.
+LOGIN = {"username": os.environ.get("APP_USER", ""), "password": os.environ.get("APP_PASSWORD", "")}
 LONG = os.environ.get("QUORATE_LONG") == "1"
 # For one wait, in seconds; a machine under load is slow.
 PATIENCE = 90
+
+
+def url(port: int, db: int) -> str:
+    return f"redis://{LOGIN['username']}:{LOGIN['password']}@127.0.0.1:{port}/{db}"
 
 
 def count(quick, long):

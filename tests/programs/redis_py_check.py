@@ -6,14 +6,14 @@ import traceback
 
 import redis
 
-from programs import PORTS, Kills, count, expect, fail, until
+from programs import LOGIN, PORTS, Kills, count, expect, fail, until
 
 DB = 4
 failures = []
 
 
 def client(number, **options):
-    return redis.Redis(port=PORTS[number % 2], db=DB, socket_timeout=90, decode_responses=True, **options)
+    return redis.Redis(port=PORTS[number % 2], db=DB, socket_timeout=90, decode_responses=True, **LOGIN, **options)
 
 
 def thread(function, *args):
@@ -50,20 +50,20 @@ class Locks:
     def work(self, number):
         node = client(number, protocol=3 if number % 4 < 2 else 2)
         while not self.stop.is_set():
-            with node.lock("lock", timeout=60, blocking_timeout=90, sleep=0.02) as lock:
-                value = int(node.get("guarded") or 0)
+            with node.lock("app:lock", timeout=60, blocking_timeout=90, sleep=0.02) as lock:
+                value = int(node.get("app:guarded") or 0)
                 if number % 3 == 0:
                     lock.extend(5)
                 if number % 3 == 1:
                     lock.reacquire()
                 time.sleep(0.001)
-                node.set("guarded", value + 1)
+                node.set("app:guarded", value + 1)
                 self.done[number] += 1
 
     def end(self):
         self.stop.set()
         join(self.threads)
-        expect("increments under a lock", sum(self.done), int(client(1).get("guarded")))
+        expect("increments under a lock", sum(self.done), int(client(1).get("app:guarded")))
         if 0 in self.done:
             fail(f"somebody never got the lock: {self.done}")
         return f"{sum(self.done)} locked increments"
@@ -84,9 +84,9 @@ class Messages:
     def listen(self, number):
         subscription = client(number, protocol=2 + number // 2).pubsub()
         if number % 2:
-            subscription.psubscribe("news.*")
+            subscription.psubscribe("app:*")
         else:
-            subscription.subscribe("news.0", "news.1")
+            subscription.subscribe("app:news.0", "app:news.1")
         for _ in range(2 - number % 2):
             confirmation = subscription.get_message(timeout=90)
             expect("a confirmation", "subscribe", confirmation and confirmation["type"].removeprefix("p"))
@@ -103,19 +103,19 @@ class Messages:
     def publish(self, number):
         node = client(number)
         while not self.stop.is_set():
-            node.publish(f"news.{number}", str(self.sent[number]))
+            node.publish(f"app:news.{number}", str(self.sent[number]))
             self.sent[number] += 1
             time.sleep(0.002)
 
     def end(self):
         self.stop.set()
         join(self.publishers)
-        client(0).publish("news.1", "end")
+        client(0).publish("app:news.1", "end")
         join(self.threads)
         for number, heard in enumerate(self.heard):
             expect(f"what subscriber {number} heard, beside the first", self.heard[0], heard)
         for number in range(len(self.sent)):
-            numbers = [int(data) for channel, data in self.heard[0] if channel == f"news.{number}"]
+            numbers = [int(data) for channel, data in self.heard[0] if channel == f"app:news.{number}"]
             expect(f"messages of publisher {number}", list(range(self.sent[number])), numbers)
         return f"{sum(self.sent)} messages to {len(self.heard)} subscribers"
 
@@ -135,7 +135,7 @@ class Pops:
         while not self.stop.is_set():
             with node.pipeline(transaction=number % 2 == 0) as pipeline:
                 for _ in range(3):
-                    pipeline.rpush("jobs", f"{number}:{self.pushed[number]}")
+                    pipeline.rpush("app:jobs", f"{number}:{self.pushed[number]}")
                     self.pushed[number] += 1
                 pipeline.execute()
             time.sleep(0.01)
@@ -143,7 +143,7 @@ class Pops:
     def pop(self, number):
         node = client(number)
         while True:
-            popped = node.blpop(["jobs", "other"], timeout=5)
+            popped = node.blpop(["app:jobs", "app:other"], timeout=5)
             if popped is None:
                 continue
             if popped[1] == "end":
@@ -153,7 +153,7 @@ class Pops:
     def end(self):
         self.stop.set()
         join(self.producers)
-        client(0).rpush("jobs", *["end"] * len(self.consumers))
+        client(0).rpush("app:jobs", *["end"] * len(self.consumers))
         join(self.consumers)
         everything = sorted(element for popped in self.popped for element in popped)
         pushed = sorted(f"{number}:{i}" for number, pushed in enumerate(self.pushed) for i in range(pushed))
@@ -166,7 +166,6 @@ class Pops:
 
 
 def main():
-    client(0).flushdb()
     killed = Kills()
     parts = [Locks(), Messages(), Pops()]
     until("leaders die", lambda: failures or killed.seen() >= count(3, 30), patience=count(90, 600))

@@ -11,7 +11,7 @@ import redis
 from rq import Queue, Retry
 
 import rq_jobs
-from programs import PATIENCE, PORTS, WORK, Kills, count, expect, until
+from programs import LOGIN, PATIENCE, PORTS, WORK, Kills, count, expect, until, url
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 DB = 3
@@ -20,15 +20,14 @@ DB = 3
 def start_worker(name, port):
     log = open(os.path.join(WORK, f"rq-{name}.log"), "w")
     # Jobs run in the worker itself: a process for each would be most of the work of this test.
-    command = [sys.executable, "-m", "rq.cli", "worker", "--url", f"redis://127.0.0.1:{port}/{DB}"]
+    command = [sys.executable, "-m", "rq.cli", "worker", "--url", url(port, DB)]
     command += ["--worker-class", "rq.SimpleWorker", "--with-scheduler", "--name", name, "first", "second"]
     environment = dict(os.environ, QUORATE_PORT=str(port), PYTHONPATH=HERE)
     return subprocess.Popen(command, env=environment, cwd=WORK, stdout=log, stderr=log)
 
 
 def main():
-    nodes = [redis.Redis(port=port, db=DB) for port in PORTS]
-    nodes[0].flushdb()
+    nodes = [redis.Redis(port=port, db=DB, **LOGIN) for port in PORTS]
     workers = [start_worker("rq-a", PORTS[0]), start_worker("rq-b", PORTS[1])]
     try:
         until("both workers are there", lambda: nodes[0].scard("rq:workers") == 2)

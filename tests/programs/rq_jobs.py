@@ -4,11 +4,13 @@ import os
 
 import redis
 
-RUNS = "runs"
+from programs import LOGIN
+
+RUNS = "app:runs"
 
 
 def connect():
-    return redis.Redis(port=int(os.environ["QUORATE_PORT"]), db=3)
+    return redis.Redis(port=int(os.environ["QUORATE_PORT"]), db=3, **LOGIN)
 
 
 def double(number):

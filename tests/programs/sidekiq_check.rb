@@ -30,7 +30,7 @@ end
 
 def kills = File.read(ENV.fetch("QUORATE_KILLS")).to_i
 
-def url(number) = "redis://127.0.0.1:#{PORTS[number % 2]}/8"
+def url(number) = "redis://#{ENV.fetch("APP_USER")}:#{ENV.fetch("APP_PASSWORD")}@127.0.0.1:#{PORTS[number % 2]}/8"
 
 def start(number)
   log = File.join(ENV.fetch("QUORATE_WORK"), "sidekiq-#{number}.log")
@@ -41,7 +41,6 @@ end
 before = kills
 pools = [0, 1].map { |n| ConnectionPool.new(size: 2) { Redis.new(url: url(n), timeout: PATIENCE) } }
 Sidekiq.redis = pools[0]
-Sidekiq.redis(&:flushdb)
 processes = [start(0), start(1)]
 at_exit do
   processes.each { |pid, _| Process.kill("TERM", pid) rescue nil }

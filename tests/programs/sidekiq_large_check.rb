@@ -14,10 +14,10 @@ def expect(what, expected, got)
   exit 1
 end
 
+login = { username: ENV.fetch("APP_USER"), password: ENV.fetch("APP_PASSWORD") }
 ports = PORTS.cycle
-connections = Queue.new(Array.new(8) { Redis.new(port: ports.next, db: 11, timeout: 90) })
+connections = Queue.new(Array.new(8) { Redis.new(port: ports.next, db: 11, timeout: 90, **login) })
 Sidekiq.redis = ConnectionPool.new(size: 8) { connections.pop }
-Sidekiq.redis(&:flushdb)
 
 now = Time.now.to_f
 (0...SCHEDULED).each_slice(1000) do |numbers|

@@ -21,10 +21,11 @@ $factories = [];
 foreach (explode(",", getenv("QUORATE_SURVIVORS")) as $port) {
     $redis = new Redis();
     $redis->connect("127.0.0.1", (int) $port, 90, null, 0, 90);
+    $redis->auth([getenv("APP_USER"), getenv("APP_PASSWORD")]);
+    $redis->setOption(Redis::OPT_PREFIX, "app:");
     $redis->select(12);
     $factories[] = new LockFactory(new RedisStore($redis));
 }
-$redis->flushDb();
 $lock = fn (int $number) => $factories[$number % 2]->createLock("shared", TTL_SECONDS, false);
 
 $readers = [];

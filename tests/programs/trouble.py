@@ -1,8 +1,8 @@
-"""Makes node 1 the leader and kills it with SIGKILL, again and again; `quorate dev` starts it again.
+"""Makes node 1 the leader and kills it with SIGKILL, again and again; tests/production starts it again.
 
     trouble.py LOG KILLS PAUSES
 
-    LOG     of `quorate dev --json`
+    LOG     of tests/production
     KILLS   the file that says how many leaders died so far
     PAUSES  the file that gets a line whenever the machine itself stood still: a suspended test machine is no
             failure of the cluster, and the suite must be able to tell the two apart

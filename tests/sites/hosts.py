@@ -1,24 +1,30 @@
 """Three hosts of a site: network namespaces on a bridge, and the processes in them.
 
-A host runs Quorate, a HAProxy as HSTS 3.9 has it, and the stand-in of NodeAPI. It is switched off as power goes:
+A host runs Quorate in the production profile, a HAProxy as HSTS 3.9 has it, and the stand-in of NodeAPI.
+It is switched off as power goes:
 its cable first, so that nobody hears a goodbye, then all its processes.
 """
 
+import contextlib
 import csv
 import json
 import os
 import pathlib
-import secrets
 import shutil
 import signal
 import socket
 import subprocess
 import sys
+import tempfile
+from typing import Any
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "containers"))
 from resp import Client, Closed, Failed, Refused, until  # noqa: E402
 
-REDIS, SENTINEL, BALANCED, PEER, ADMIN = 31415, 41415, 31414, 16379, 8379
+from harness.production import Deployment  # noqa: E402
+from harness.users import USER  # noqa: E402
+
+REDIS, SENTINEL, BALANCED = 31415, 41415, 31414
 NAME = "myprimary"
 NUMBERS = (1, 2, 3)
 # A busy machine must not count as a failure of the leader, or use up the time that requests are held.
@@ -54,6 +60,7 @@ class Host:
         run("ip", "link", "set", cable, "up")
         for command in ("link set lo up", "link set eth0 up", f"addr add {self.address}/24 dev eth0"):
             run("ip", "-n", name, *command.split())
+        self.installation = site.deployment.install(self.address, inside=("ip", "netns", "exec", name))
 
     def start(self, name: str, *command):
         """Starts a process in the host, in a group of its own."""
@@ -77,17 +84,7 @@ class Host:
         return process.wait(seconds)
 
     def start_quorate(self):
-        peers = ",".join(f"{n}=10.9.0.{n}:{PEER}" for n in NUMBERS)
-        self.start(
-            "quorate",
-            self.site.quorate,
-            "serve",
-            *("--node", self.number, "--peers", peers, "--secret-file", self.site.secret),
-            *("--data-dir", self.folder / "data", "--announce-host", self.address),
-            *("--resp-bind", f"0.0.0.0:{REDIS}", "--sentinel-bind", f"0.0.0.0:{SENTINEL}"),
-            *("--peer-bind", f"{self.address}:{PEER}", "--admin-bind", f"127.0.0.1:{ADMIN}"),
-            *("--sentinel-names", NAME, "--roles", self.site.roles, *SETTINGS),
-        )
+        self.start("quorate", *self.site.deployment.command(self.installation), *SETTINGS)
 
     def start_balancer(self):
         """HAProxy, with the checks that are usual before Redis. With `any` it prefers its own host's node."""
@@ -135,13 +132,13 @@ class Host:
         self.start(
             "nodeapi",
             *(self.site.work / "nodeapi", "sentinel" if contract == "sentinel" else "plain", addresses, NAME),
-            *(self.site.password, f"{label}.{self.number}", workers, interval_ms, self.folder / f"{label}.journal"),
+            *(f"{label}.{self.number}", workers, interval_ms, self.folder / f"{label}.journal"),
         )
 
     def client(self, port: int = REDIS, password: bool = True) -> Client:
         """A client that runs in this host and connects over its loopback."""
         client = Client.inside(self.process_inside(), port)
-        if password and self.site.password and port != SENTINEL:
+        if password and port != SENTINEL:
             client("AUTH", self.site.password)
         return client
 
@@ -170,21 +167,31 @@ class Host:
 class Site:
     """Three hosts; a context manager that ends all of them."""
 
-    def __init__(self, quorate: pathlib.Path, work: pathlib.Path, roles: str):
+    def __init__(self, quorate: pathlib.Path, work: pathlib.Path, roles: str, **profile: Any):
         self.quorate, self.work, self.roles = quorate, work, roles
-        self.password = ""
-        self.secret = work / "secret"
-        self.secret.write_text(secrets.token_hex(32) + "\n")
-        self.secret.chmod(0o600)
+        self.profile = profile
+        self.cleanup = contextlib.ExitStack()
         self.hosts: dict[int, Host] = {}
 
     def __enter__(self):
         run("ip", "link", "add", "site", "type", "bridge")
         run("ip", "link", "set", "site", "up")
+        run("ip", "addr", "add", "10.9.0.254/24", "dev", "site")
+        directory = pathlib.Path(self.cleanup.enter_context(tempfile.TemporaryDirectory(dir=self.work)))
+        addresses, options = [f"10.9.0.{n}" for n in NUMBERS], ("--profile=hsts", f"--set=roles={self.roles}")
+        self.deployment = Deployment(self.cleanup, self.quorate, directory, addresses, *options, **self.profile)
+        self.password = self.deployment.password
         self.hosts = {number: Host(self, number) for number in NUMBERS}
         for host in self.hosts.values():
             host.start_quorate()
         self.serving()
+        self.deployment.finish()
+        with self.hosts[1].client() as client:
+            # NodeAPI has its own key prefix.
+            client("ACL", "SETUSER", USER, "~m:*")
+        self.serving()
+        for host in self.hosts.values():
+            host.start_balancer()
         return self
 
     def __exit__(self, *_):
@@ -195,15 +202,7 @@ class Site:
             run("ip", "link", "delete", f"cable{host.number}")
             run("ip", "netns", "delete", f"host{host.number}")
         run("ip", "link", "delete", "site")
-
-    def secure(self):
-        """Sets a password, on one node for all; nobody but this host could connect without."""
-        with self.hosts[1].client() as client:
-            self.password = "a-site-s-own-password"
-            client("CONFIG", "SET", "requirepass", self.password)
-        self.serving()
-        for host in self.hosts.values():
-            host.start_balancer()
+        self.cleanup.close()
 
     def serving(self, *numbers: int):
         for number in numbers or NUMBERS:
@@ -214,8 +213,8 @@ class Site:
         def found():
             for number in among or NUMBERS:
                 text = run(
-                    *("ip", "netns", "exec", f"host{number}", self.quorate, "cluster", "status", "--json"),
-                    *("--url", f"http://127.0.0.1:{ADMIN}"),
+                    *("ip", "netns", "exec", f"host{number}", "env", f"QUORATE_CONFIG={self.hosts[number].installation.config}"),
+                    *(self.quorate, "cluster", "status", "--json"),
                 )
                 status = json.loads(text)
                 if status["leader"] is not None and status["quorum"]:

@@ -1,6 +1,6 @@
 /* A stand-in of NodeAPI: a file-transfer server's state in Redis, kept with hiredis as the workload model says.
  *
- *   nodeapi CONTRACT ADDRESSES NAME PASSWORD LABEL WORKERS INTERVAL_MS JOURNAL
+ *   APP_USER=… APP_PASSWORD=… nodeapi CONTRACT ADDRESSES NAME LABEL WORKERS INTERVAL_MS JOURNAL
  *
  * CONTRACT is how it finds its Redis: "plain" (one address, also of a balancer) or "sentinel" (a list of
  * Sentinels and the NAME of the set). Each worker is a process with one connection, does an operation every
@@ -27,7 +27,7 @@
 #define WORKERS_MAX 256
 
 static volatile sig_atomic_t stopping;
-static const char *contract, *name, *password, *label;
+static const char *contract, *name, *user, *password, *label;
 static char addresses[1024];
 static FILE *journal;
 static redisContext *server;
@@ -60,11 +60,11 @@ static redisContext *dial(const char *host, int port, int seconds) {
     return NULL;
 }
 
-/* Connects, gives the password, and insists on a master as Sentinel's clients do. */
+/* Connects, logs in, and insists on a master as Sentinel's clients do. */
 static redisContext *greet(const char *host, int port) {
     redisContext *c = dial(host, port, 20);
     if (!c) return NULL;
-    redisReply *r = redisCommand(c, "AUTH %s", password);
+    redisReply *r = redisCommand(c, "AUTH %s %s", user, password);
     int good = r && r->type == REDIS_REPLY_STATUS;
     if (r) freeReplyObject(r);
     if (good && !strcmp(contract, "sentinel")) {
@@ -264,21 +264,22 @@ static int work(const char *path) {
 }
 
 int main(int argc, char **argv) {
-    if (argc != 9 || strlen(argv[2]) >= sizeof addresses) {
-        fprintf(stderr, "usage: nodeapi plain|sentinel ADDRESSES NAME PASSWORD LABEL WORKERS INTERVAL_MS JOURNAL\n");
+    user = getenv("APP_USER"), password = getenv("APP_PASSWORD");
+    if (argc != 8 || !user || !password || strlen(argv[2]) >= sizeof addresses) {
+        fprintf(stderr, "usage: nodeapi plain|sentinel ADDRESSES NAME LABEL WORKERS INTERVAL_MS JOURNAL\n");
         return 2;
     }
-    contract = argv[1], name = argv[3], password = argv[4], label = argv[5];
+    contract = argv[1], name = argv[3], label = argv[4];
     strcpy(addresses, argv[2]);
-    interval_ms = atoi(argv[7]);
+    interval_ms = atoi(argv[6]);
     struct sigaction action = {.sa_handler = stop};
     sigaction(SIGTERM, &action, NULL);
     signal(SIGPIPE, SIG_IGN);
     pid_t children[WORKERS_MAX];
-    int count = atoi(argv[6]), failed = 0;
+    int count = atoi(argv[5]), failed = 0;
     for (worker = 0; worker < count && worker < WORKERS_MAX; worker++) {
         children[worker] = fork();
-        if (children[worker] == 0) exit(work(argv[8]));
+        if (children[worker] == 0) exit(work(argv[7]));
     }
     int status, left = worker;
     while (left > 0) {

@@ -1,6 +1,6 @@
 <?php
 // phpredis: its Sentinel class finds the master, its client writes and reads there.
-[, $addresses, $name, $password] = $argv;
+[, $addresses, $name] = $argv;
 $master = false;
 foreach (explode(',', $addresses) as $address) {
     [$host, $port] = explode(':', $address);
@@ -19,9 +19,9 @@ foreach (explode(',', $addresses) as $address) {
 $master or die("no master\n");
 $redis = new Redis();
 $redis->connect($master[0], (int) $master[1], 20.0);
-$redis->auth($password);
-$redis->set('php:key', "binary \0 value");
-$redis->get('php:key') === "binary \0 value" or die("another value\n");
-$replies = $redis->multi()->incr('php:counter')->get('php:counter')->exec();
+$redis->auth([getenv('APP_USER'), getenv('APP_PASSWORD')]);
+$redis->set('app:php:key', "binary \0 value");
+$redis->get('app:php:key') === "binary \0 value" or die("another value\n");
+$replies = $redis->multi()->incr('app:php:counter')->get('app:php:counter')->exec();
 $replies[0] === (int) $replies[1] or die("no transaction\n");
 echo "ok\n";

@@ -14,6 +14,7 @@ import traceback
 from statistics import median
 
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "containers"))
+from harness.users import LOGIN
 from journals import Told
 from resp import Failed, expect, until
 from hosts import BALANCED, ELECTION_MS, NAME, NUMBERS, REDIS, SENTINEL, Site, run
@@ -22,6 +23,8 @@ SECONDS = float(os.environ.get("SITES_SECONDS", "5"))
 LARGE_MB = int(os.environ.get("SITES_LARGE", "32"))
 # With less data a snapshot is over too soon for its delays to be a condition.
 IS_LARGE = LARGE_MB >= 1000
+# A snapshot that is measured must compete with the log for the real disk.
+PROFILE = {"memory_bytes": max(1024, 2 * LARGE_MB) << 20, "flushes": IS_LARGE}
 # The p99 of one round rests on few requests, and varies widely on a shared disk.
 SNAPSHOT_ROUNDS = 7 if IS_LARGE else 1
 # The longest answer on a surviving host when another loses its power, in elections. Two go by until somebody stands; the
@@ -139,7 +142,7 @@ def stock_sentinel_clients(site: Site):
     sentinels = ",".join(f"10.9.0.{n}:{SENTINEL}" for n in NUMBERS)
     for n in NUMBERS:
         for program, script in (("ruby", "sentinel_check.rb"), ("php", "sentinel_check.php")):
-            said = run("ip", "netns", "exec", f"host{n}", program, HERE / script, sentinels, NAME, site.password, seconds=60)
+            said = run("ip", "netns", "exec", f"host{n}", program, HERE / script, sentinels, NAME, seconds=60)
             expect(f"{program} on host {n}", "ok", said.splitlines()[-1])
 
 
@@ -330,6 +333,7 @@ def main() -> int:
         parser.error("start the suite with tests/sites/run: it makes the namespaces")
     run("ip", "link", "set", "lo", "up")
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
+    os.environ.update(LOGIN)
     passed = failed = 0
     for roles, tests in TESTS.items():
         chosen = [test for test in tests if not args.tests or test.__name__ in args.tests]
@@ -338,8 +342,7 @@ def main() -> int:
             print(*(test.__name__ for test in chosen))
         if args.list or not chosen:
             continue
-        with Site(args.quorate, args.work, roles) as site:
-            site.secure()
+        with Site(args.quorate, args.work, roles, **PROFILE) as site:
             for test in chosen:
                 begun = time.monotonic()
                 try:

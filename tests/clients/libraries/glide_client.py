@@ -15,8 +15,9 @@ from glide import (
     GlideError,
     NodeAddress,
     ReadFrom,
+    ServerCredentials,
 )
-from rounds import PAUSE, addresses
+from rounds import LOGIN, PAUSE, addresses
 
 way, key, *nodes = sys.argv[1:]
 Client, Configuration = (
@@ -38,6 +39,7 @@ async def again(what, call):
 async def main():
     configuration = Configuration(
         [NodeAddress(host, port) for host, port in addresses(nodes)],
+        credentials=ServerCredentials(**LOGIN),
         request_timeout=5000,
         reconnect_strategy=BackoffStrategy(num_of_retries=5, factor=50, exponent_base=2),
         read_from=ReadFrom.PRIMARY if way == "one" else ReadFrom.PREFER_REPLICA,

@@ -10,6 +10,11 @@
 /* Between two numbers: many of these programs share a machine. */
 #define PAUSE_US 10000
 
+/* After a failure, the next command fails too. */
+static void log_in(redisContext *node) {
+    freeReplyObject(redisCommand(node, "AUTH %s %s", getenv("APP_USER"), getenv("APP_PASSWORD")));
+}
+
 /* One command, again after an error, over another connection. */
 static long long run(redisContext *node, const char *command, const char *key, long number) {
     struct timeval patience = {5, 0};
@@ -25,6 +30,7 @@ static long long run(redisContext *node, const char *command, const char *key, l
         do usleep(50000);
         while (redisReconnect(node) != REDIS_OK);
         redisSetTimeout(node, patience);
+        log_in(node);
     }
 }
 
@@ -34,6 +40,7 @@ int main(int count, char **args) {
     *port++ = 0;
     redisContext *node = redisConnect(args[3], atoi(port));
     if (!node || node->err) return 1;
+    log_in(node);
     setvbuf(stdout, NULL, _IOLBF, 0);
     for (long number = 1;; number++) {
         run(node, "SADD %s %ld", args[2], number);

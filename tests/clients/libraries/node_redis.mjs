@@ -1,7 +1,7 @@
 // node-redis.
 //
 //     node_redis.mjs MODULE WAY KEY HOST:PORT…
-import { rounds } from "./rounds.mjs";
+import { login, rounds } from "./rounds.mjs";
 
 const [name, way, key, ...texts] = process.argv.slice(2);
 const { createClient, createCluster, createSentinel } = await import(name);
@@ -10,13 +10,13 @@ const told = (error) => console.error(`${error}`);
 
 let client;
 if (way === "one") {
-    client = createClient({ socket: nodes[0] });
+    client = createClient({ socket: nodes[0], ...login });
 } else if (way === "cluster") {
     const rootNodes = nodes.map((socket) => ({ socket }));
-    client = createCluster({ rootNodes, useReplicas: true, topologyRefreshOnReconnectionAttemptStrategy: 100 });
+    client = createCluster({ rootNodes, defaults: login, useReplicas: true, topologyRefreshOnReconnectionAttemptStrategy: 100 });
 } else {
     // Reads go to the replicas.
-    client = createSentinel({ name: "mymaster", sentinelRootNodes: nodes, replicaPoolSize: 1 });
+    client = createSentinel({ name: "mymaster", sentinelRootNodes: nodes, nodeClientOptions: login, replicaPoolSize: 1 });
 }
 client.on("error", told);
 await client.connect();

@@ -1,10 +1,11 @@
 """Subscribers and transactions of each library, through a restart of their node and 30 s without a quorum.
 
 The same programs run against a Redis that is down for the same time. A program must recover with Quorate if it does
-with Redis. All servers have a password, and all libraries go through each outage together.
+with Redis. The nodes run in the production profile, and Redis has the same user. All libraries go through each outage
+together.
 
-A program is started as `PROGRAM ROLE KEY HOST:PORT`, with the password in PASSWORD. It prints `loaded`, and connects
-once it has read a line. It handles only the failures that Redis has.
+A program is started as `PROGRAM ROLE KEY HOST:PORT`, with APP_USER and APP_PASSWORD set. It prints `loaded`, and
+connects once it has read a line. It handles only the failures that Redis has.
 
 - A `subscriber` subscribes to the channel KEY, and prints `received MESSAGE`. It subscribes again after a connection
   error if its library leaves that to the application, but not after an error reply.
@@ -26,16 +27,17 @@ import subprocess
 import time
 from collections.abc import Callable
 
-from harness import UNAVAILABLE, Client, Cluster, Failed, Ports, Process, Servers, until
+from harness import UNAVAILABLE, Client, Failed, Process, Servers, until
+from harness.production import ProductionCluster
+from harness.users import LOGIN, PASSWORD, USER, recommended_users
 from libraries import Library
 from relay import Relay
 
-PASSWORD = "password-of-the-outages"
 # In seconds: three times `hold-max`.
 QUORUM_LOSS = 30
 SUBSCRIBER, LATE_SUBSCRIBER, TRANSACTIONS = KINDS = ("subscriber", "late subscriber", "transactions")
 REDIS = "Redis"
-CHANNEL = "news"
+CHANNEL = "app:news"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -60,8 +62,9 @@ class Program:
     def __init__(self, library: Library, kind: str, target: Target, directory: pathlib.Path):
         self.library, self.kind, self.target = library, kind, target
         self.name = f"{library.name}, {kind}, {target.name}"
-        self.key = re.sub(r"\W+", "-", self.name.lower())
-        self.output, self.errors = directory / f"{self.key}.out", directory / f"{self.key}.err"
+        stem = re.sub(r"\W+", "-", self.name.lower())
+        self.key = f"app:{stem}"
+        self.output, self.errors = directory / f"{stem}.out", directory / f"{stem}.err"
         self.failure: str | None = None
         arguments = [TRANSACTIONS, self.key] if kind == TRANSACTIONS else [SUBSCRIBER, CHANNEL]
         with open(self.output, "w") as output, open(self.errors, "w") as errors:
@@ -70,7 +73,7 @@ class Program:
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=errors,
-                env=os.environ | {"PASSWORD": PASSWORD},
+                env=os.environ | LOGIN,
                 bufsize=0,
             )
 
@@ -95,28 +98,22 @@ class Site:
     """Five nodes and a Redis. With five, one node can keep running and another restart, and both lack a quorum."""
 
     def __init__(self, servers: Servers, quorate: pathlib.Path, base_port: int):
-        password_file = servers.directory / "password"
-        password_file.touch(0o600)
-        password_file.write_text(PASSWORD)
-
-        def ports(number: int) -> Ports:
-            return Ports(base_port + number, base_port + 10 + number, base_port + 20 + number)
-
-        self.cluster = Cluster(servers, quorate, f"--requirepass-file={password_file}", size=5, ports=ports)
+        self.cluster = ProductionCluster(servers, quorate, base_port + 1, "roles=any", size=5)
         self.redis_port = base_port
-        options = ["--port", base_port, "--bind", "127.0.0.1", "--dir", servers.directory, "--requirepass", PASSWORD]
+        options = ["--port", base_port, "--bind", "127.0.0.1", "--dir", servers.directory]
+        users = ["--user", "default", "off", "--user", USER, f">{PASSWORD}", *recommended_users()[USER]]
         # Each write reaches the file before its reply, which is enough to survive SIGKILL.
         persistence = ["--save", "", "--appendonly", "yes", "--appendfsync", "no"]
-        self.redis = Process(servers, "redis", "redis-server", *options, *persistence)
+        self.redis = Process(servers, "redis", "redis-server", *options, *users, *persistence)
         self.wait_until_ready()
 
     def wait_until_ready(self) -> None:
         for port in (self.redis_port, *(node.port for node in self.cluster)):
-            until(f"port {port} to accept a write", lambda port=port: ask(port, "INCR", "ready"), retry=UNAVAILABLE)
+            until(f"port {port} to accept a write", lambda port=port: ask(port, "INCR", "app:ready"), retry=UNAVAILABLE)
 
 
 def ask(port: int, *command: object) -> object:
-    with Client(port, PASSWORD) as client:
+    with Client(port, PASSWORD, USER) as client:
         return client(*command)
 
 
@@ -212,7 +209,7 @@ def check_data(program: Program) -> str | None:
     """Returns the first violation among the program's transactions."""
     # One transaction: a write of the stopped program may still be in flight.
     reads = [("SMEMBERS", f"{program.key}:{name}") for name in ("first", "second", "unguarded")]
-    with Client(program.target.port, PASSWORD) as client:
+    with Client(program.target.port, PASSWORD, USER) as client:
         replies = client.pipeline([("MULTI",), *reads, ("EXEC",)])[-1]
     first, second, unguarded = (set(map(int, members)) for members in replies)
     violations = {
@@ -291,6 +288,7 @@ def run(quorate: pathlib.Path, libraries: list[Library], work: pathlib.Path, bas
             print(f"--- {plan.__doc__}", flush=True)
             results += report(run_scenario(site, plan(site), libraries, directory / plan.__name__))
             servers.check()
+            site.cluster.deployment.check_no_denials()
     passed, failed, exempt = map(results.count, ("ok", "FAILED", "exempt"))
     print(f"outages: {passed} passed, {failed} failed, {exempt} failed with Redis too", flush=True)
     return 1 if failed else 0

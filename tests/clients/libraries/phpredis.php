@@ -5,11 +5,13 @@
 
 [, $way, $key] = $argv;
 $nodes = array_map(fn (string $text) => explode(':', $text), array_slice($argv, 3));
+define('LOGIN', [getenv('APP_USER'), getenv('APP_PASSWORD')]);
 
 function connect(string $host, int $port): Redis
 {
     $client = new Redis();
     $client->connect($host, $port, 5.0, null, 0, 5.0);
+    $client->auth(LOGIN) || throw new RedisException("AUTH: {$client->getLastError()}");
     $client->setOption(Redis::OPT_MAX_RETRIES, 10);
     $client->setOption(Redis::OPT_BACKOFF_ALGORITHM, Redis::BACKOFF_ALGORITHM_EXPONENTIAL);
     $client->setOption(Redis::OPT_BACKOFF_BASE, 50);
@@ -60,7 +62,7 @@ function again(string $what, Redis|RedisCluster|null &$client, callable $connect
 
 $to_master = $to_replica = fn () => connect($nodes[0][0], (int) $nodes[0][1]);
 if ($way === 'masters') {
-    $cluster = new RedisCluster(null, array_slice($argv, 3), 5.0, 5.0);
+    $cluster = new RedisCluster(null, array_slice($argv, 3), 5.0, 5.0, false, LOGIN);
     $to_master = $to_replica = fn () => $cluster;
 } elseif ($way !== 'one') {
     $to_master = fn () => find($nodes, true);

@@ -6,7 +6,7 @@ redis_py.py MODULE WAY KEY HOST:PORT…
 import importlib
 import sys
 
-from rounds import addresses, rounds
+from rounds import LOGIN, addresses, rounds
 
 name, way, key, *nodes = sys.argv[1:]
 library, sentinel, retry, backoff = (
@@ -14,6 +14,7 @@ library, sentinel, retry, backoff = (
 )
 Client = library.Redis if name == "redis" else library.Valkey
 options = {
+    **LOGIN,
     "socket_timeout": 5,
     # Without it a command that meets a lost connection is an error for the program.
     "retry": retry.Retry(backoff.ExponentialBackoff(cap=1, base=0.05), 10),
@@ -26,7 +27,7 @@ if way == "one":
     writer = reader = Client(host=host, port=port, **options)
 elif way == "cluster":
     # One seed address: the client has to discover the others.
-    seed = {"host": nodes[0][0], "port": nodes[0][1], "socket_timeout": 5, "retry": options["retry"]}
+    seed = {"host": nodes[0][0], "port": nodes[0][1], "socket_timeout": 5, "retry": options["retry"], **LOGIN}
     writer = library.RedisCluster(**seed)
     reader = library.RedisCluster(**seed, load_balancing_strategy=library.cluster.LoadBalancingStrategy.RANDOM_REPLICA)
 elif way == "several":
@@ -34,7 +35,7 @@ elif way == "several":
     from redis.multidb.config import DatabaseConfig, InitialHealthCheck, MultiDbConfig
 
     databases = [
-        DatabaseConfig(client_kwargs={"host": host, "port": port, "socket_timeout": 5}, weight=weight)
+        DatabaseConfig(client_kwargs={"host": host, "port": port, "socket_timeout": 5, **LOGIN}, weight=weight)
         for weight, (host, port) in zip((1.0, 0.9, 0.8), nodes, strict=True)
     ]
     writer = reader = MultiDBClient(

@@ -9,6 +9,7 @@ $stdout.sync = true
 way, key, *nodes = ARGV
 nodes = nodes.map { |text| text.split(":") }.map { |host, port| { host: host, port: port.to_i } }
 options = { reconnect_attempts: 10, reconnect_delay: 0.05, reconnect_delay_max: 1.0, timeout: 5 }
+options.update(username: ENV.fetch("APP_USER"), password: ENV.fetch("APP_PASSWORD"))
 if way == "one"
   writer = reader = Redis.new(**nodes[0], **options)
 else

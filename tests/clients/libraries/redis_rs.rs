@@ -11,8 +11,8 @@ mod outage;
 use std::fmt::Display;
 use std::time::Duration;
 
-use redis::sentinel::{SentinelClient, SentinelServerType};
-use redis::{Client, Commands, Connection, RedisResult};
+use redis::sentinel::{SentinelClient, SentinelNodeConnectionInfo, SentinelServerType};
+use redis::{Client, Commands, Connection, IntoConnectionInfo, RedisConnectionInfo, RedisResult};
 
 /// The pause between two numbers, since many of these programs share a machine.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -55,6 +55,16 @@ impl Connections {
     }
 }
 
+/// Returns the credentials of the application's user.
+fn login() -> RedisConnectionInfo {
+    let [user, password] = ["APP_USER", "APP_PASSWORD"].map(|name| std::env::var(name).expect(name));
+    RedisConnectionInfo::default().set_username(user).set_password(password)
+}
+
+fn open(address: &str) -> RedisResult<Client> {
+    Client::open(format!("redis://{address}").into_connection_info()?.set_redis_settings(login()))
+}
+
 fn main() -> RedisResult<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [way, key, nodes @ ..] = args.as_slice() else { panic!("WAY KEY HOST:PORT…") };
@@ -63,12 +73,13 @@ fn main() -> RedisResult<()> {
     }
     let urls: Vec<String> = nodes.iter().map(|node| format!("redis://{node}")).collect();
     let [mut writer, mut reader] = if way == "one" {
-        let client = Client::open(urls[0].as_str())?;
+        let client = open(&nodes[0])?;
         [client.clone(), client]
             .map(|client| Connections::new(move || client.get_connection_with_timeout(TIMEOUT)))
     } else {
         let through = |kind| {
-            let mut client = SentinelClient::build(urls.clone(), "mymaster".to_owned(), None, kind)?;
+            let node = SentinelNodeConnectionInfo::default().set_redis_connection_info(login());
+            let mut client = SentinelClient::build(urls.clone(), "mymaster".to_owned(), Some(node), kind)?;
             Ok::<_, redis::RedisError>(Connections::new(move || client.get_connection()))
         };
         [through(SentinelServerType::Master)?, through(SentinelServerType::Replica)?]

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 // Between two numbers: many of these programs share a machine.
 const PAUSE_MS = 10;
+export const login = { username: process.env.APP_USER, password: process.env.APP_PASSWORD };
 
 export async function rounds(add, count) {
     for (let number = 1; ; number += 1) {

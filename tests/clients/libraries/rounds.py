@@ -3,11 +3,13 @@
 A number that was acknowledged is printed. An error is told, and the same number put in again: a set takes it once.
 """
 
+import os
 import sys
 import time
 
 # Between two numbers, in seconds: many of these programs share a machine.
 PAUSE = 0.01
+LOGIN = {"username": os.environ["APP_USER"], "password": os.environ["APP_PASSWORD"]}
 
 
 def addresses(texts):

@@ -4,11 +4,10 @@ Four clusters, one after the other: one for clients that know the address of one
 ask several nodes or Sentinels, and are to find one master (`roles leader`), and two for Redis Cluster clients, with one
 master and with `cluster-all-masters`. Those get one seed address, and must recover while the killed leader stays down.
 All programs run at the same time. Each puts numbers into a set, and prints those that were acknowledged. It has to go on
-by itself, and every node to have them all.
+by itself, and every node to have them all. The clusters run in the production profile.
 """
 
 import argparse
-import contextlib
 import os
 import pathlib
 import re
@@ -17,22 +16,22 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
 
 import outages
-from dev import DevCluster
-from harness import Failed, call, until
+from harness import Failed, Node, Servers, until
+from harness.production import RESTART_DELAY, SENTINEL_OFFSET, ProductionCluster
+from harness.users import LOGIN
 from libraries import WAYS, Library, compare, libraries
 
 # What a program does before the first death, and again after each, in numbers put in.
 ROUNDS = 20
 KILLS = 2
-# The ways that share a cluster, and the flags of its nodes.
+# The ways that share a cluster, and the settings of its nodes.
 SETUPS = [
-    (["one"], ["--roles", "any"]),
-    (["several", "sentinels"], ["--roles", "leader"]),
-    (["cluster"], ["--roles", "leader", "--cluster-enabled", "yes"]),
-    (["masters"], ["--roles", "leader", "--cluster-enabled", "yes", "--cluster-all-masters", "yes"]),
+    (["one"], ["roles=any"]),
+    (["several", "sentinels"], ["roles=leader"]),
+    (["cluster"], ["roles=leader", "cluster-enabled=yes"]),
+    (["masters"], ["roles=leader", "cluster-enabled=yes", "cluster-all-masters=yes"]),
 ]
 
 
@@ -42,13 +41,18 @@ class Program:
     def __init__(self, library: Library, way: str, nodes: list[str], work: pathlib.Path):
         self.library, self.way = library, way
         self.name = f"{library.name}, {WAYS[way]}"
-        self.key = re.sub(r"\W+", "-", self.name.lower())
+        stem = re.sub(r"\W+", "-", self.name.lower())
+        self.key = f"app:{stem}"
         # From each death until it had gone on, in seconds.
         self.delays: list[float] = []
-        self.said, self.errors = work / f"{self.key}.out", work / f"{self.key}.err"
+        self.said, self.errors = work / f"{stem}.out", work / f"{stem}.err"
         with open(self.said, "w") as said, open(self.errors, "w") as errors:
             self.process = subprocess.Popen(
-                [*library.program, way, self.key, *nodes], stdin=subprocess.DEVNULL, stdout=said, stderr=errors
+                [*library.program, way, self.key, *nodes],
+                stdin=subprocess.DEVNULL,
+                stdout=said,
+                stderr=errors,
+                env=os.environ | LOGIN,
             )
 
     def acknowledged(self) -> int:
@@ -67,44 +71,42 @@ class Program:
         self.process.wait()
 
 
-def make_leader(cluster: DevCluster, node: int):
+def make_leader(cluster: ProductionCluster, node: Node):
     def leads() -> bool:
-        if cluster.leader(1, 2, 3) == node:
+        if all(each.api("/v1/node")["leader"] == node.number for each in cluster):
             return True
-        cluster.ask(node % 3 + 1, "/v1/leader/transfer", {"to": node})
+        node.api("/v1/leader/transfer", "POST", {"to": node.number})
         return False
 
-    until(f"node {node} to lead", leads)
+    until(f"{node.name} to lead", leads, retry=(OSError,))
 
 
-@contextlib.contextmanager
-def without_restarts(cluster: DevCluster) -> Iterator[None]:
-    """Pauses `quorate dev`, so that a killed node stays down."""
-    cluster.process.send_signal(signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        cluster.process.send_signal(signal.SIGCONT)
-
-
-def attempt(cluster: DevCluster, programs: list[Program], nodes: list[int], stays_down: bool) -> dict[str, str]:
+def attempt(cluster: ProductionCluster, programs: list[Program], nodes: list[int], stays_down: bool) -> dict[str, str]:
     """Kills leaders under the programs; why each that failed did."""
     failed = go_on(programs, 0)
-    for node in nodes:
+    for node in (cluster[number] for number in nodes):
         make_leader(cluster, node)
-        killed = cluster.process_of(node)
-        with without_restarts(cluster) if stays_down else contextlib.nullcontext():
-            os.kill(killed, signal.SIGKILL)
-            failed |= go_on([program for program in programs if program.name not in failed], time.monotonic())
-        until(f"node {node} to restart", lambda node=node, killed=killed: cluster.process_of(node) != killed)
-        until("all nodes to be ready", cluster.are_ready)
+        # A node forgets its denials at a restart.
+        cluster.deployment.check_no_denials()
+        node.stop(signal.SIGKILL)
+        killed = time.monotonic()
+        if not stays_down:
+            time.sleep(RESTART_DELAY)
+            node.start()
+        failed |= go_on([program for program in programs if program.name not in failed], killed)
+        if stays_down:
+            node.start()
+        cluster.wait_until_ready()
     for program in programs:
         program.end()
     for program in programs:
         expected = {b"%d" % number for number in range(1, program.acknowledged() + 1)}
-        for port in cluster.ports:
-            if lost := expected - set(call(port, "SMEMBERS", program.key)):
-                failed[program.name] = f"acknowledged, and not on port {port}: {sorted(map(int, lost))[:5]}"
+        for node in cluster:
+            with node.client() as client:
+                lost = expected - set(client("SMEMBERS", program.key))
+            if lost:
+                failed[program.name] = f"acknowledged, and not on {node.name}: {sorted(map(int, lost))[:5]}"
+    cluster.deployment.check_no_denials()
     return failed
 
 
@@ -153,21 +155,19 @@ def main() -> int:
         return outages.run(args.quorate, found, args.work, args.base_port)
     failed: dict[str, str] = {}
     count = 0
-    for number, (ways, flags) in enumerate(SETUPS):
-        is_cluster_mode = "--cluster-enabled" in flags
+    for number, (ways, settings) in enumerate(SETUPS):
+        is_cluster_mode = "cluster-enabled=yes" in settings
         if not {None: not is_cluster_mode, "cluster": is_cluster_mode}.get(args.way, args.way in ways):
             continue
-        with (
-            tempfile.TemporaryDirectory(dir=args.work) as data,
-            DevCluster(args.quorate, pathlib.Path(data) / ways[0], args.base_port + 10 * number, *flags) as cluster,
-        ):
-            nodes = [f"127.0.0.1:{port}" for port in cluster.ports]
+        with tempfile.TemporaryDirectory(dir=args.work) as data, Servers(data) as servers:
+            cluster = ProductionCluster(servers, args.quorate, args.base_port + 10 * number, *settings)
+            nodes = [f"127.0.0.1:{node.port}" for node in cluster]
             told = {
                 "one": nodes[:1],
                 "several": nodes,
                 "cluster": nodes[:1],
                 "masters": nodes[:1],
-                "sentinels": [f"127.0.0.1:{port + 2000}" for port in cluster.ports],
+                "sentinels": [f"127.0.0.1:{node.port + SENTINEL_OFFSET}" for node in cluster],
             }
             programs = [
                 Program(library, way, told[way], args.work) for library in found for way in library.ways if way in ways

@@ -17,6 +17,8 @@ import (
 // Between two numbers: many of these programs share a machine.
 const pause = 10 * time.Millisecond
 
+var user, password = os.Getenv("APP_USER"), os.Getenv("APP_PASSWORD")
+
 // again runs a command until it is answered.
 func again(what string, run func(context.Context) (int64, error)) int64 {
 	for {
@@ -41,15 +43,16 @@ func main() {
 	}
 	var writer, reader redis.Cmdable
 	if way == "one" {
-		writer = redis.NewClient(&redis.Options{Addr: nodes[0], MaxRetries: 10})
+		writer = redis.NewClient(&redis.Options{Addr: nodes[0], Username: user, Password: password, MaxRetries: 10})
 		reader = writer
 	} else if way == "cluster" {
-		writer = redis.NewClusterClient(&redis.ClusterOptions{Addrs: nodes})
-		reader = redis.NewClusterClient(&redis.ClusterOptions{Addrs: nodes, ReadOnly: true})
+		writer = redis.NewClusterClient(&redis.ClusterOptions{Addrs: nodes, Username: user, Password: password})
+		reader = redis.NewClusterClient(&redis.ClusterOptions{Addrs: nodes, Username: user, Password: password, ReadOnly: true})
 	} else {
 		through := func(replica bool) *redis.Client {
 			return redis.NewFailoverClient(&redis.FailoverOptions{
 				MasterName: "mymaster", SentinelAddrs: nodes, ReplicaOnly: replica, MaxRetries: 10,
+				Username: user, Password: password,
 			})
 		}
 		writer, reader = through(false), through(true)

@@ -20,7 +20,7 @@ func runRole(role, key, address string) {
 	fmt.Println("loaded")
 	bufio.NewScanner(os.Stdin).Scan()
 	ctx := context.Background()
-	client := redis.NewClient(&redis.Options{Addr: address, Password: os.Getenv("PASSWORD"), MaxRetries: 10})
+	client := redis.NewClient(&redis.Options{Addr: address, Username: user, Password: password, MaxRetries: 10})
 	if role == "subscriber" {
 		for message := range client.Subscribe(ctx, key).Channel() {
 			fmt.Println("received", message.Payload)

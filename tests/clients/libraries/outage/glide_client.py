@@ -17,7 +17,7 @@ from glide import (
     NodeAddress,
     ServerCredentials,
 )
-from roles import PASSWORD, PAUSE, report, wait_for_start
+from roles import LOGIN, PAUSE, report, wait_for_start
 
 role, key, address = sys.argv[1:]
 
@@ -26,7 +26,7 @@ async def connect(subscriptions: GlideClientConfiguration.PubSubSubscriptions | 
     host, port = address.split(":")
     configuration = GlideClientConfiguration(
         [NodeAddress(host, int(port))],
-        credentials=ServerCredentials(PASSWORD),
+        credentials=ServerCredentials(**LOGIN),
         request_timeout=5000,
         reconnect_strategy=BackoffStrategy(num_of_retries=5, factor=50, exponent_base=2),
         pubsub_subscriptions=subscriptions,

@@ -30,7 +30,7 @@ static redisContext *open_connection(const char *host, int port) {
     for (;;) {
         redisContext *node = redisConnect(host, port);
         if (!node) exit(1);
-        if (run(node, "AUTH %s", getenv("PASSWORD")) == REDIS_REPLY_STATUS) return node;
+        if (run(node, "AUTH %s %s", getenv("APP_USER"), getenv("APP_PASSWORD")) == REDIS_REPLY_STATUS) return node;
         redisFree(node);
         usleep(PAUSE_US);
     }
@@ -62,7 +62,7 @@ static void conflict(redisContext *node, const char *key, long number) {
 
 int main(int count, char **args) {
     char *port = count == 4 ? strrchr(args[3], ':') : NULL;
-    if (!port || !getenv("PASSWORD")) return 2;
+    if (!port || !getenv("APP_USER") || !getenv("APP_PASSWORD")) return 2;
     *port++ = 0;
     signal(SIGPIPE, SIG_IGN);
     setvbuf(stdout, NULL, _IOLBF, 0);

@@ -1,7 +1,7 @@
 // ioredis and iovalkey. They renew subscriptions, and reconnect without an error, even after WATCH.
 //
 //     ioredis.mjs MODULE ROLE KEY HOST:PORT
-import { password, pause, report, transactions, waitForStart } from "./roles.mjs";
+import { login, pause, report, transactions, waitForStart } from "./roles.mjs";
 
 const [name, role, key, address] = process.argv.slice(2);
 const { default: Client } = await import(name);
@@ -10,7 +10,7 @@ await waitForStart();
 const client = new Client({
     host,
     port: Number(port),
-    password,
+    ...login,
     retryStrategy: (times) => Math.min(times * 50, 1000),
     // A transaction must not be resent on a new connection, which has no watches.
     maxRetriesPerRequest: role === "subscriber" ? null : 0,

@@ -1,13 +1,13 @@
 // node-redis. It renews subscriptions. Version 5 does not always notice a connection that was lost after WATCH.
 //
 //     node_redis.mjs MODULE ROLE KEY HOST:PORT
-import { password, pause, report, transactions, waitForStart } from "./roles.mjs";
+import { login, pause, report, transactions, waitForStart } from "./roles.mjs";
 
 const [name, role, key, address] = process.argv.slice(2);
 const { createClient, ErrorReply, WatchError } = await import(name);
 await waitForStart();
 // Commands from the offline queue can finish on a new connection before the library notes that the watches are gone.
-const client = createClient({ url: `redis://${address}`, password, disableOfflineQueue: role === "transactions" });
+const client = createClient({ url: `redis://${address}`, ...login, disableOfflineQueue: role === "transactions" });
 client.on("error", report);
 await client.connect();
 

@@ -12,7 +12,8 @@ function connect(string $address): Redis
     [$host, $port] = explode(':', $address);
     $client = new Redis();
     $client->connect($host, (int) $port, 5.0, null, 0, 5.0);
-    $client->auth(getenv('PASSWORD')) || throw new RedisException("AUTH: {$client->getLastError()}");
+    $client->auth([getenv('APP_USER'), getenv('APP_PASSWORD')])
+        || throw new RedisException("AUTH: {$client->getLastError()}");
     return $client;
 }
 

@@ -9,7 +9,7 @@ import itertools
 import sys
 import time
 
-from roles import PASSWORD, PAUSE, attempt, wait_for_start
+from roles import LOGIN, PAUSE, attempt, wait_for_start
 
 name, role, key, address = sys.argv[1:]
 library, retry, backoff = (importlib.import_module(name + part) for part in ("", ".retry", ".backoff"))
@@ -22,7 +22,7 @@ def connect() -> Client:
     return Client(
         host=host,
         port=int(port),
-        password=PASSWORD,
+        **LOGIN,
         decode_responses=True,
         socket_timeout=5,
         retry=retry.Retry(backoff.ExponentialBackoff(cap=1, base=0.05), 10),

@@ -43,7 +43,7 @@ $stdin.gets
 options = { reconnect_attempts: 10, reconnect_delay: 0.05, reconnect_delay_max: 1.0, timeout: 5 }
 # A new connection has no watches, and `multi` reconnects even inside `without_reconnect`.
 options[:reconnect_attempts] = 0 if role == "transactions"
-client = Redis.new(url: "redis://#{address}", password: ENV.fetch("PASSWORD"), **options)
+client = Redis.new(url: "redis://#{address}", username: ENV.fetch("APP_USER"), password: ENV.fetch("APP_PASSWORD"), **options)
 if role == "subscriber"
   subscriber(client, key)
 else

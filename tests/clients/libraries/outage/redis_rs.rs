@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use redis::{Client, Commands, Connection, RedisResult};
+use redis::{Commands, Connection, RedisResult};
 
-use crate::{Connections, TIMEOUT};
+use crate::{Connections, TIMEOUT, open};
 
 /// The pause after `WATCH`, so that an outage is likely to begin there, and after an error.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Runs the role until the process is killed, or the server rejects a subscription.
 pub(crate) fn run(role: &str, key: &str, address: &str) -> RedisResult<()> {
-    let password = std::env::var("PASSWORD").expect("the suite sets PASSWORD");
-    let client = Client::open(format!("redis://:{password}@{address}"))?;
+    let client = open(address)?;
     let mut connections = Connections::new(move || client.get_connection_with_timeout(TIMEOUT));
     println!("loaded");
     std::io::stdin().read_line(&mut String::new())?;

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 
-export const password = process.env.PASSWORD;
+export const login = { username: process.env.APP_USER, password: process.env.APP_PASSWORD };
 export const report = (error) => console.error(`${error}`);
 // After WATCH, so that an outage is likely to begin there, and after an error.
 export const pause = () => sleep(200);

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 # In seconds: after WATCH, so that an outage is likely to begin there, and after an error.
 PAUSE = 0.2
-PASSWORD = os.environ["PASSWORD"]
+LOGIN = {"username": os.environ["APP_USER"], "password": os.environ["APP_PASSWORD"]}
 
 
 def wait_for_start() -> None:
