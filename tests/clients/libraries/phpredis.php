@@ -62,7 +62,8 @@ function again(string $what, Redis|RedisCluster|null &$client, callable $connect
 
 $to_master = $to_replica = fn () => connect($nodes[0][0], (int) $nodes[0][1]);
 if ($way === 'masters') {
-    $cluster = new RedisCluster(null, array_slice($argv, 3), 5.0, 5.0, false, LOGIN);
+    // The read timeout exceeds `hold-max`: RedisCluster takes a late reply for that of its next command.
+    $cluster = new RedisCluster(null, array_slice($argv, 3), 5.0, 15.0, false, LOGIN);
     $to_master = $to_replica = fn () => $cluster;
 } elseif ($way !== 'one') {
     $to_master = fn () => find($nodes, true);
