@@ -101,7 +101,8 @@ class Site:
         self.cluster = ProductionCluster(servers, quorate, base_port + 1, "roles=any", size=5)
         self.redis_port = base_port
         options = ["--port", base_port, "--bind", "127.0.0.1", "--dir", servers.directory]
-        users = ["--user", "default", "off", "--user", USER, f">{PASSWORD}", *recommended_users()[USER]]
+        # With `default` switched off, Redis 7.0 would drop the transactions of its AOF at a restart.
+        users = ["--requirepass", "not-for-programs", "--user", USER, f">{PASSWORD}", *recommended_users()[USER]]
         # Each write reaches the file before its reply, which is enough to survive SIGKILL.
         persistence = ["--save", "", "--appendonly", "yes", "--appendfsync", "no"]
         self.redis = Process(servers, "redis", "redis-server", *options, *users, *persistence)
