@@ -106,7 +106,8 @@ class ProductionNode(Node):
         self.ports = Ports(*(installation.address(kind)[1] for kind in Ports._fields))
         self.port, self.url = self.ports.resp, installation.url
         self.directory = pathlib.Path(installation.settings["data-dir"])
-        Process.__init__(self, servers, f"node-{self.number}", *deployment.command(installation))
+        # Linux shares the CPU between sessions, so many busy clients cannot starve a node that has its own.
+        Process.__init__(self, servers, f"node-{self.number}", "setsid", *deployment.command(installation))
 
     def client(self, password: str | None = None, timeout: float = 30) -> Client:
         return super().client(password or self.installation.password, timeout)
