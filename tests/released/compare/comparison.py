@@ -10,11 +10,15 @@ from typing import NamedTuple
 import commands
 import configuration
 import disturbances
+import doctor
 import eviction
 import frequencies
 import host
 import operations
+import power_cut
+import resources
 import scripts
+import timeouts
 from checks import Check
 from differences import Difference, differences, result_at
 from reasons import REDIS, Reason
@@ -26,7 +30,11 @@ CHECKS = [
     configuration.CHECK,
     host.CHECK,
     frequencies.CHECK,
+    resources.CHECK,
+    doctor.CHECK,
     *disturbances.CHECKS,
+    *timeouts.CHECKS,
+    power_cut.CHECK,
     eviction.CHECK,
 ]
 

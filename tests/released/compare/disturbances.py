@@ -59,6 +59,15 @@ class Stage:
         self.others = [leader, follower]
         until("a first write", lambda: call(self.near.port, "INCR", "started"), retry=UNAVAILABLE)
 
+    def slow_down_loading(self, duration: int) -> None:
+        """Makes the next start of Redis take this long."""
+        call(self.near.port, "EVAL", "for i = 1, 100 do redis.call('SETRANGE', i, 2000, 'x') end", 0)
+        # Redis serves its clients after each 1024 bytes of the file.
+        call(self.near.port, "CONFIG", "SET", "rdbcompression", "no")
+        call(self.near.port, "SAVE")
+        self.near.command += ["--appendonly", "no", "--key-load-delay", str(duration * 10_000)]
+        self.near.command += ["--loading-process-events-interval-bytes", "1024"]
+
     def connect(self, kinds: list[Kind]) -> Clients:
         connected = Clients(self.near.port, kinds)
         # A server accepts connections in order, so it has accepted the others by the time of this reply.
@@ -141,10 +150,7 @@ def slow_restart(stage: Stage, kinds: list[Kind]) -> dict[str, Any]:
     """The node waits for its peers, and Redis loads its data, for longer than requests are held."""
     stage.start()
     if not stage.binary:
-        call(stage.near.port, "EVAL", "for i = 1, 100 do redis.call('SETRANGE', i, 2000, 'x') end", 0)
-        call(stage.near.port, "SAVE")
-        stage.near.command += ["--appendonly", "no", "--key-load-delay", str(OUTAGE_DURATION * 10_000)]
-        stage.near.command += ["--loading-process-events-interval-bytes", "1024"]
+        stage.slow_down_loading(OUTAGE_DURATION)
     stage.near.stop()
     with paused(*stage.others):
         stage.near.start()
@@ -251,7 +257,8 @@ def scenario(
             servers.check()
         return [(f"{name}: {client}", result) for client, result in results.items()]
 
-    return Scenario(f"disturbances/{name.replace(' ', '-')}", observe, (lambda: observe(None)) if on_redis else None)
+    counterpart = None if on_redis is None else lambda: observe(None)
+    return Scenario(f"disturbances/{name.replace(' ', '-')}", observe, counterpart)
 
 
 # A node that starts has no earlier subscribers, and the timeout of an impatient client would race with its start.

@@ -5,7 +5,7 @@ import functools
 import os
 import pathlib
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from harness import UNAVAILABLE, Client, Cluster, Node, Ports, Redis, Servers, until
@@ -71,6 +71,17 @@ def wait_for_feature_level(cluster: Cluster) -> None:
 
     cluster.wait_until_ready()
     until("the feature level to rise", lambda: all(map(has_risen, cluster)), retry=UNAVAILABLE)
+
+
+def separate_nodes(servers: Servers, binary: pathlib.Path, names: Iterable[str], *flags: str) -> dict[str, Node]:
+    """Starts a cluster of one node for each name, all at once."""
+    clusters = {}
+    for index, name in enumerate(names):
+        options = {"size": 1, "name": f"cluster-{index}", "ports": lambda _, index=index: Ports.of(100 * index)}
+        clusters[name] = Cluster(servers, binary, *FLAGS, "--segment-bytes=8mb", *flags, **options)
+    for cluster in clusters.values():
+        wait_for_feature_level(cluster)
+    return {name: cluster[1] for name, cluster in clusters.items()}
 
 
 @contextlib.contextmanager

@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from comparison import Comparison, binary_of, select
+from differences import ABSENT, result_at
 from reasons import Reason
 
 
@@ -14,6 +15,8 @@ class Known(NamedTuple):
     has_reason: dict[str, bool]
     # Each claims one of the breaks, and the evidence must contradict it.
     false_reasons: list[Reason]
+    # The parts and probes of bugs that both releases have, so that only Redis shows them.
+    unlike_redis: tuple[tuple[str, str], ...] = ()
 
 
 APPENDED = "script: items appended during pairs"
@@ -76,6 +79,34 @@ KNOWN = {
             Reason("restored", "0.2.0 agrees with 0.4.0, but Redis does not.", ["0.3.0"], APPENDED, as_in="0.2.0"),
         ],
     ),
+    "0.5.0": Known(
+        "0.4.0",
+        [
+            "resources",
+            "doctor",
+            "disturbances/timeouts-in-a-restart",
+            "disturbances/timeouts-in-a-freeze",
+            "disturbances/timeouts-in-a-partition",
+            "disturbances/power-cut",
+        ],
+        {
+            "200 connections: read-only scripts/memory in MiB": False,
+            "200 connections: read-only scripts/threads": False,
+            "200 connections: read-only functions/threads": False,
+            "timeouts in a restart: small write, 0.05 s": False,
+            "timeouts in a restart: small write, 0.1 s": False,
+            "timeouts in a freeze: small write, 1 s": False,
+            "timeouts in a partition: large write, 0.5 s": False,
+            "doctor beside a poller of missing keys": False,
+            "doctor beside a script's own error": False,
+            "doctor beside NOAUTH before a login": False,
+            "power cut: AUTH/ends": False,
+            "power cut: HELLO/ends": False,
+            "doctor beside a wrong password": True,
+        },
+        [Reason("corrected", "Redis agrees with 0.4.0.", ["0.4.0"], "power cut: AUTH/ends")],
+        (("disturbances/power-cut", "power cut: worker"),),
+    ),
 }
 
 
@@ -85,8 +116,13 @@ def run(versions: list[str], reasons: list[Reason]) -> int:
         known = KNOWN[version]
         found = Comparison(known.before, binary_of(version), reasons + known.false_reasons).run(select(known.parts))
         has_reason = {difference.name: verdict.reason is not None for difference, verdict in found.items()}
-        for name, expected in known.has_reason.items():
-            is_found = has_reason.get(name) == expected
+        outcomes = {name: has_reason.get(name) == expected for name, expected in known.has_reason.items()}
+        for part, name in known.unlike_redis:
+            (check,) = select([part])
+            own = [(probe, new) for probe, _, new in check.probes(binary_of(known.before), binary_of(version), 0)]
+            results = {result_at(name, own), result_at(name, check.redis_results(0))}
+            outcomes[name] = len(results - {ABSENT}) == 2
+        for name, is_found in outcomes.items():
             print(f"{'found ' if is_found else 'MISSED'} in {version}: {name}", flush=True)
             missed += not is_found
     return 1 if missed else 0
