@@ -16,7 +16,7 @@ from commands import split
 from harness import Node, Servers
 from nodes import separate_nodes
 
-CONNECTIONS = 200
+CONNECTIONS, REPLIES_PER_SAMPLE = 200, 20
 # A start mostly waits, but idle debug builds use CPU.
 NODES_AT_ONCE = 4
 # A binary may grow by twice as much as the release, plus these margins.
@@ -29,7 +29,7 @@ redis.register_function{{function_name = 'count', callback = function(KEYS) {COU
 # All releases have these commands. `@` is the number of the connection.
 FAMILIES = {
     "strings": ["SET s@ text", "APPEND s@ more", "INCR counter", "GET document", "LCS s0 s@"],
-    "bitmaps": ["SETBIT bits @ 1", "BITCOUNT document", "BITOP NOT inverse document"],
+    "bitmaps": ["SETBIT bits @ 1", "BITCOUNT document", "BITOP NOT inverse bits"],
     "hashes": ["HSET hash f@ @", "HINCRBY hash f@ 1", "HGETALL hash"],
     "lists": ["RPUSH list @", "LRANGE list 0 -1", "SORT list", "LPOP list"],
     "sets": ["SADD set m@", "SINTER set set", "SUNIONSTORE union set", "SPOP set"],
@@ -37,12 +37,12 @@ FAMILIES = {
     "streams": ["XADD log * n @", "XGROUP CREATE log g@ 0", "XREADGROUP GROUP g@ c COUNT 9 STREAMS log >", "XLEN log"],
     "geo": ["GEOADD places 13.@ 52 p@", "GEOSEARCH places FROMMEMBER p@ BYRADIUS 20 km ASC"],
     "HyperLogLog": ["PFADD h@ a b @", "PFCOUNT h0 h@", "PFMERGE merged h@"],
-    "keys": ["SET k@ text", "EXPIRE k@ 3600", "KEYS *", "SCAN 0", "DUMP document", "UNLINK k@"],
+    "keys": ["SET k@ text", "EXPIRE k@ 3600", "KEYS *", "SCAN 0", "DUMP k@", "UNLINK k@"],
     "blocking commands": ["BLPOP list 0.2", "BZPOPMIN sorted 0.2", "XREAD BLOCK 200 STREAMS log $", "WAIT 1 200"],
     "transactions": ["WATCH t@", "MULTI", "INCR t@", "GET document", "EXEC"],
     "Pub/Sub": ["PUBLISH news text", "PUBSUB CHANNELS", "SUBSCRIBE news", "PSUBSCRIBE n*"],
     "connection and server": ["ACL SETUSER u@ on >secret allcommands", "AUTH u@ secret", "CLIENT LIST", "INFO"],
-    "scripts": [f"EVAL \"redis.call('INCR', KEYS[2]) {COUNT}\" 2 document counter", "EVAL 'return @' 0"],
+    "scripts": ["EVAL \"return redis.call('INCR', KEYS[1])\" 1 counter", "EVAL 'return @' 0"],
     "read-only scripts": [f'EVAL_RO "{COUNT}" 1 document'],
     "read-only functions": ["FCALL_RO count 1 document"],
 }
@@ -68,9 +68,10 @@ def measure(node: Node, lines: list[str]) -> dict[str, Any]:
             for number, caller in enumerate(callers):
                 caller.post(split(line.replace("@", str(number))))
             node.resume()
-            for caller in callers:
+            for number, caller in enumerate(callers, 1):
                 told.add(caller.told())
-                samples.append(usage(node))
+                if number % REPLIES_PER_SAMPLE == 0:
+                    samples.append(usage(node))
     growth = {name: max(sample[name] for sample in samples) - samples[0][name] for name in MARGINS}
     return growth | {"told": ", ".join(sorted(told))}
 

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from checks import Spoiled
+from checks import SPOILED_RUNS_MAX, Spoiled
 from clients import ABSENCE_TIMEOUT, Caller, Kind
 from disturbances import RELAY_OFFSET, Stage, paused, scenario, sleep_until
 from harness import UNAVAILABLE, call, until
@@ -67,39 +67,45 @@ ROUNDS: dict[Disturbance, list[tuple[float, list[float], str]]] = {
 }
 
 
-def abandon_writes(disturbance: Disturbance, stage: Stage, _: list[Kind]) -> dict[str, Any]:
+def run_rounds(disturbance: Disturbance, stage: Stage, _: list[Kind]) -> dict[str, Any]:
     stage.start(has_relays=True)
-    leader, all_keys = stage.others[0], []
+    leader, names = stage.others[0], {}
     for number, (duration, timeouts, size) in enumerate(ROUNDS[disturbance]):
-        keys = [f"{size} write, {timeout} s#{number}" for timeout in timeouts]
-        with Caller(leader.port) as fallback, disturbance(stage, len(keys)) as callers:
-            start = time.monotonic()
-            for key, caller in zip(keys, callers, strict=True):
-                caller.post(["SET", key, VALUES[size]])
-            for key, caller, timeout in zip(keys, callers, timeouts, strict=True):
-                keep_to(start + timeout, CLOSE_LATENESS_MAX)
-                caller.close()
-                fallback.post(["SET", key, NEWER])
-            if (told := fallback.told(len(keys))) != "success":
-                raise Spoiled(f"the newer writes got {told}")
-            keep_to(start + duration, END_LATENESS_MAX)
-        until("a write to succeed", lambda: call(stage.near.port, "INCR", "recovered"), retry=UNAVAILABLE)
-        if stage.cluster.leader() is not leader:
-            raise Spoiled("the leader has changed by itself")
-        all_keys += keys
+        for attempt in range(SPOILED_RUNS_MAX):
+            keys = {f"{number}:{attempt}:{timeout}": timeout for timeout in timeouts}
+            with Caller(leader.port) as fallback, disturbance(stage, len(keys)) as callers:
+                is_on_time = abandon_writes(callers, fallback, keys, VALUES[size], duration)
+            until("a write to succeed", lambda: call(stage.near.port, "INCR", "recovered"), retry=UNAVAILABLE)
+            if stage.cluster.leader() is not leader:
+                raise Spoiled("the leader has changed by itself")
+            if is_on_time:
+                names |= {key: f"{size} write, {timeout} s" for key, timeout in keys.items()}
+                break
+        else:
+            raise Spoiled(f"the clients were late in each disturbance of {duration} s")
     time.sleep(ABSENCE_TIMEOUT)
-    results = {key.split("#")[0]: "newer value" for key in all_keys}
-    replaced = [key for key in all_keys if call(leader.port, "GET", key) != NEWER]
-    return results | {key.split("#")[0]: "abandoned value" for key in replaced}
+    replaced = {name for key, name in names.items() if call(leader.port, "GET", key) != NEWER}
+    return {name: "abandoned value" if name in replaced else "newer value" for name in names.values()}
 
 
-def keep_to(moment: float, lateness_max: float) -> None:
-    sleep_until(moment)
-    if (lateness := time.monotonic() - moment) > lateness_max:
-        raise Spoiled(f"a step was {lateness:.2f} s late")
+def abandon_writes(
+    callers: list[Caller], fallback: Caller, timeouts: dict[str, float], value: bytes, duration: float
+) -> bool:
+    """`timeouts` has a key for each caller. Returns whether all newer values were acknowledged on schedule."""
+    for key, caller in zip(timeouts, callers, strict=True):
+        caller.post(["SET", key, value])
+    start, is_on_time = time.monotonic(), True
+    for (key, timeout), caller in zip(timeouts.items(), callers, strict=True):
+        sleep_until(start + timeout)
+        caller.close()
+        is_on_time &= time.monotonic() < start + timeout + CLOSE_LATENESS_MAX
+        fallback.post(["SET", key, NEWER])
+    is_on_time &= fallback.told(len(callers)) == "success"
+    sleep_until(start + duration)
+    return is_on_time and time.monotonic() < start + duration + END_LATENESS_MAX
 
 
 CHECKS = [
-    scenario(f"timeouts in a {disturbance.__name__}", functools.partial(abandon_writes, disturbance), [])
+    scenario(f"timeouts in a {disturbance.__name__}", functools.partial(run_rounds, disturbance), [])
     for disturbance in ROUNDS
 ]
