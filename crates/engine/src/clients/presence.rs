@@ -47,6 +47,14 @@ struct State {
     has_given_up: bool,
 }
 
+impl State {
+    fn has_timed_out(&self, received: Instant) -> bool {
+        // Later input proves nothing: it may be another request of a shared connection, or `QUIT`.
+        let sent = self.last_input.map_or(received, |last| last.min(received));
+        self.left.is_some_and(|left| self.is_wait_unknown || left - sent >= WAIT_MIN)
+    }
+}
+
 impl Presence {
     pub(crate) fn new(stalls: Arc<Stalls>) -> Presence {
         Presence { stalls, state: Mutex::default() }
@@ -121,6 +129,11 @@ impl Presence {
         self.state.lock().dated_back = Some(arrival);
     }
 
+    /// Returns whether the client has left, and may first have waited for the reply to a request that was `received` then.
+    pub(crate) fn has_timed_out(&self, received: Instant) -> bool {
+        self.state.lock().has_timed_out(received)
+    }
+
     /// Returns whether a write must be dropped because its client has left, and the node has stalled since the write
     /// was `received`. Unless the client may have waited for a reply, the stall must be longer than a failover.
     pub(crate) fn has_given_up(
@@ -130,10 +143,10 @@ impl Presence {
         failover_max: Duration,
     ) -> bool {
         let mut state = self.state.lock();
-        let Some(left) = state.left else { return false };
-        // Later input proves nothing: it may be another request of a shared connection, or `QUIT`.
-        let sent = state.last_input.map_or(received, |last| last.min(received));
-        let is_late = if expects_reply && (state.is_wait_unknown || left - sent >= WAIT_MIN) {
+        if state.left.is_none() {
+            return false;
+        }
+        let is_late = if expects_reply && state.has_timed_out(received) {
             self.delay(&state, received) >= WAIT_MIN
         } else {
             self.stalls.since(received) >= failover_max.saturating_add(state.behind_reads)

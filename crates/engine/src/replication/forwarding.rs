@@ -44,13 +44,9 @@ impl Forwarder {
     /// Expires requests and watches the disks, independently of connection attempts.
     async fn poll(&self) {
         let mut metrics = self.raft.metrics_watch();
-        // Two heartbeats of an idle leader, which sends one every quarter of the election timeout.
-        let stall_timeout = 2 * (self.election / 4).max(self.heartbeat).max(POLL_INTERVAL);
         loop {
             self.batcher.expire(Instant::now());
-            if self.raft.since_leader_message().is_some_and(|since| since >= stall_timeout) {
-                self.batcher.note_link_stalled(Instant::now() - stall_timeout);
-            }
+            self.check_link();
             let is_short = self.check_disk_space();
             let slept = Instant::now();
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -65,6 +61,19 @@ impl Forwarder {
                     () = self.peers.disks.reported() => {}
                 }
             }
+        }
+    }
+
+    /// Acts once two of the leader's heartbeats are missing.
+    fn check_link(&self) {
+        let Some(elapsed) = self.raft.since_leader_message() else { return };
+        let timeout = 2 * self.heartbeat.max(POLL_INTERVAL);
+        // A leader without recent writes sends four in each election timeout.
+        if elapsed >= timeout.max(self.election / 2) {
+            self.batcher.note_stall(Instant::now() - timeout);
+        }
+        if elapsed >= timeout {
+            self.batcher.withdraw_abandoned(Instant::now() - timeout);
         }
     }
 

@@ -460,14 +460,22 @@ impl Batcher {
         self.flush(&mut inner, now);
     }
 
-    /// Records that nothing has arrived from the leader since `start`. If a client has given up on a write that may still
-    /// be in the link's socket, closes the link, which discards that copy.
-    pub(crate) fn note_link_stalled(&self, start: Instant) {
+    /// Records a stall from `start` until now.
+    pub(crate) fn note_stall(&self, start: Instant) {
         self.late.clients.stalls.record(start);
+    }
+
+    /// Nothing has arrived from the leader since `start`. If a client has timed out on an older write, which may still
+    /// be in the link's socket, this closes the link and so discards that copy.
+    pub(crate) fn withdraw_abandoned(&self, start: Instant) {
         let inner = self.lock();
-        let mut sent = inner.in_flight.iter().take(inner.sent).flat_map(|open| &open.groups);
-        if sent.any(|pending| pending.missing_from.is_none() && self.late.is_abandoned(pending)) {
+        let sent = inner.in_flight.iter().take(inner.sent).filter(|open| open.sealed <= start);
+        if sent
+            .flat_map(|open| &open.groups)
+            .any(|pending| pending.missing_from.is_none() && pending.has_timed_out())
+        {
             drop(inner);
+            self.note_stall(start);
             self.connect(None);
             self.resend();
         }

@@ -64,6 +64,17 @@ impl PendingGroup {
         Claim { slots: &self.group.slots, frees_data: self.frees_data }
     }
 
+    fn expects_reply(&self) -> bool {
+        self.group.slots.iter().filter_map(Slot::style).any(|style| !style.silent)
+    }
+
+    /// Returns whether its client has waited for the reply, and then left.
+    pub(super) fn has_timed_out(&self) -> bool {
+        let has_left =
+            self.group.client.as_ref().is_some_and(|client| client.presence.has_timed_out(self.received));
+        has_left && self.expects_reply() && !Mutation::LateWrite.is_on()
+    }
+
     pub(super) fn is_report(&self) -> bool {
         matches!(&self.group.slots[..], [Slot::Internal(request)] if internal::is_report(request))
     }
@@ -81,18 +92,15 @@ pub(super) struct LateWrites {
 impl LateWrites {
     /// Returns the error reply if it is too late to send the group.
     pub(super) fn check(&self, pending: &PendingGroup, now: Instant) -> Option<&'static str> {
-        if self.is_abandoned(pending) {
-            return Some(ABANDONED);
+        if Mutation::LateWrite.is_on() {
+            None
+        } else if pending.group.client.as_ref().is_some_and(|client| {
+            client.presence.has_given_up(pending.received, pending.expects_reply(), self.failover_max)
+        }) {
+            Some(ABANDONED)
+        } else {
+            (self.age(pending, now) >= self.age_max).then_some(TIMED_OUT)
         }
-        (self.age(pending, now) >= self.age_max && !Mutation::LateWrite.is_on()).then_some(TIMED_OUT)
-    }
-
-    /// Returns whether the group's client has given up on it.
-    pub(super) fn is_abandoned(&self, pending: &PendingGroup) -> bool {
-        let RequestGroup { client: Some(client), slots, .. } = &pending.group else { return false };
-        let expects_reply = slots.iter().filter_map(Slot::style).any(|style| !style.silent);
-        !Mutation::LateWrite.is_on()
-            && client.presence.has_given_up(pending.received, expects_reply, self.failover_max)
     }
 
     /// Returns the wait of a group that counts towards `hold-max`. All nodes share the time of a long command, so that

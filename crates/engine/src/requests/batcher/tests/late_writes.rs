@@ -207,10 +207,10 @@ async fn a_stalled_link_is_closed_once_and_only_for_an_abandoned_write() {
         if has_left {
             client.note_input_ended();
         }
-        batcher.note_link_stalled(start);
+        batcher.withdraw_abandoned(start);
         assert_eq!(batcher.disconnected(), is_closed, "{has_left}, {is_silent}");
         batcher.connect(Some(Box::new(leader.clone())));
-        batcher.note_link_stalled(start);
+        batcher.withdraw_abandoned(start);
         assert_eq!((batcher.disconnected(), leader.requests(1)), (false, usize::from(!is_closed)));
     }
 }
