@@ -75,9 +75,11 @@ class Stage:
         return connected
 
     def connect_at_start(self, kinds: list[Kind]) -> Clients:
-        """Connects as soon as the port is open."""
+        """Connects as soon as the server reads its port. Before that, it cannot see how long a client waits."""
         address = ("127.0.0.1", self.near.port)
         until("the port to open", lambda: socket.create_connection(address).close() is None, retry=UNAVAILABLE)
+        if isinstance(node := self.near, Node):
+            until("the node to accept connections", lambda: node.api("/livez") is not None, retry=UNAVAILABLE)
         return Clients(self.near.port, kinds)
 
 
