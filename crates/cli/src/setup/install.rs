@@ -182,7 +182,14 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     });
     if !host.invalid_lines.is_empty() {
         let numbers = Vec::from_iter(host.invalid_lines.keys().map(usize::to_string)).join(", ");
-        output::line(&format!("Left out the invalid lines of {CONFIG}.old: {numbers}."));
+        output::line(&format!(
+            "Left out the invalid or duplicate settings of {CONFIG}.old, at line {numbers}."
+        ));
+        let (before, after) = (host.settings()?, Installed::read(&dir)?.settings()?);
+        let added = Vec::from_iter(after.into_keys().filter(|name| !before.contains_key(name)));
+        if !added.is_empty() {
+            output::line(&format!("Took these missing settings from the bundle: {}.", added.join(", ")));
+        }
     }
     if needs_no_restart {
         service::load_credentials(is_packaged, has_changed(SECRET) || has_changed(ADMIN_TOKEN));

@@ -357,7 +357,9 @@ fn a_bundle_repairs_a_mistyped_configuration_and_keeps_the_valid_lines() {
             let mistyped = intact.replace("peer-tls = \"yes\"", typo);
             site.write("etc/quorate.toml", &mistyped);
             site.rejects_install("", "pass --replace");
-            assert!(site.install(&format!("--replace {flags}")).contains("invalid lines"));
+            let printed = site.install(&format!("--replace {flags}"));
+            assert!(printed.contains("invalid or duplicate settings"), "{printed}");
+            assert_eq!(printed.contains("from the bundle: peer-tls."), !typo.contains('\n'), "{printed}");
             assert_eq!(site.read("etc/quorate.toml").parse::<toml::Table>(), intact.parse(), "{typo}");
             assert_eq!(site.read("etc/quorate.toml.old"), mistyped);
         }
