@@ -27,6 +27,7 @@
 //! - A failed assertion on any task poisons the lock, and the forwarder's next poll then stops the node.
 
 mod in_flight;
+mod limits;
 mod pending;
 
 use std::collections::VecDeque;
@@ -38,11 +39,12 @@ use bytes::{Bytes, BytesMut};
 use quorate_keyspace::Millis;
 use quorate_mutations::Mutation;
 use quorate_resp::Request;
-use quorate_settings as settings;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::in_flight::InFlightBatch;
+pub use self::limits::Limits;
+pub(crate) use self::limits::MESSAGE_BYTES_MAX;
 use self::pending::LateWrites;
 pub(crate) use self::pending::PendingGroup;
 use crate::clients::blocked::delivery_acks::DeliveryAcks;
@@ -54,43 +56,6 @@ use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::requests::pacing::Pacing;
 use quorate_machine::log::batch::{self, Origin, REQUESTS_MAX};
 use quorate_machine::log::origins::Origins;
-
-/// The limits of a node's write queues.
-#[derive(Debug, Clone)]
-pub struct Limits {
-    /// Batches sent and not yet applied here.
-    pub batches_in_flight_max: usize,
-    /// A batch of this many bytes is sealed without waiting for those in flight.
-    pub batch_bytes_eager: usize,
-    /// The largest batch, unless it is a single larger group.
-    pub batch_bytes_max: usize,
-    /// No batch holds more groups than this.
-    pub batch_groups_max: usize,
-    /// The most bytes of queued requests. Beyond it, a connection waits before it can queue its group.
-    pub waiting_bytes_max: usize,
-    /// A larger group is rejected, because it would not fit into a message between nodes.
-    pub group_bytes_max: usize,
-    /// How long a request waits for a leader before it is rejected, and how long a request in flight waits for its
-    /// outcome before its connection is closed.
-    pub hold: Duration,
-}
-
-/// The default limit of a group, which is the largest value that `batch-bytes-max` allows.
-pub(crate) const MESSAGE_BYTES_MAX: usize = settings::BATCH_BYTES_MAX.allowed.max as usize;
-
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
-            batches_in_flight_max: settings::BATCHES_IN_FLIGHT_MAX.default_len(),
-            batch_bytes_eager: 16 << 10,
-            batch_bytes_max: settings::BATCH_BYTES_MAX.default_len(),
-            batch_groups_max: settings::BATCH_REQUESTS_MAX.default_len(),
-            waiting_bytes_max: settings::HOLD_BYTES_MAX.default_len(),
-            group_bytes_max: MESSAGE_BYTES_MAX,
-            hold: settings::HOLD_MAX.default_duration(),
-        }
-    }
-}
 
 /// The shortest time for which a request may be sent, and for which a copy is valid. It exceeds the error of a node's
 /// cluster time.
