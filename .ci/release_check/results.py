@@ -1,12 +1,14 @@
-"""Writes docs/results.md from the record and `results.template.md`, and copies its summary to the README.
+"""Writes docs/results.md from the record and `results.template.md`, and copies its marked parts to the README.
 
 Invariant: only results for the current sources appear, and kept ones, which the overview lists with their commit.
 A step that has neither is named.
 
 Between double braces, the template has one of these:
 
-    STEP ~ PATTERN  the step's command, and the parts of its output that the regular expression matches
-    FUNCTION        the text that a method of `Results` returns
+    STEP ~ PATTERN          the step's command, and the tables that the regular expression matches in its output
+    STEP ~ PATTERN => TEXT  the text, with the groups of the last match in place of $1, $2 and so on
+    STEP @                  a sentence with the step's command, commit and machine
+    FUNCTION                the text that a method of `Results` returns
 """
 
 import collections
@@ -16,10 +18,10 @@ from collections.abc import Iterator
 
 from plan import ROOT, Plan
 from record import MISSING, OUTDATED, PASSED, Entry, Record
-from sources import PAGE, README, SUMMARY
+from sources import GENERATED, PAGE, README
 
 TEMPLATE = pathlib.Path(__file__).with_name("results.template.md")
-PLACEHOLDER = re.compile(r"\{\{ (.*?)(?: ~ (.*?))? \}\}")
+PLACEHOLDER = re.compile(r"\{\{ (.*?)(?:( @)| ~ (.*?)(?: => (.*?))?)? \}\}")
 # All suites have these, so the page leaves them out of the commands.
 COMMON_VARIABLES = re.compile(r"\b(CARGO_INCREMENTAL|CARGO_TERM_COLOR|QUORATE|QUORATE_FUZZ)=\S+ ")
 # The summary's title for some rows of the local benchmark.
@@ -31,6 +33,8 @@ HEADLINES = {
     "SET with 1 connection": "`SET` latency, 1 connection (lower is better)",
     "application's GET": "`GET` latency on a follower (lower is better)",
 }
+# The page lists a command whose cost grows faster than in Redis only if it ends above this ratio.
+GROWN_RATIO_MIN = 3
 
 STALE = (MISSING, OUTDATED)
 NO_RESULT = "no current result"
@@ -56,18 +60,25 @@ class Results:
 
     def page(self, template: str) -> str:
         def fill(placeholder: re.Match[str]) -> str:
-            name, pattern = placeholder.groups()
+            name, wants_method, pattern, text = placeholder.groups()
             try:
+                if wants_method:
+                    return f"Method: {self.method(name)}." if self.has_passed(name) else ""
+                if text:
+                    return self.sentence(name, pattern, text)
                 return self.quote(name, pattern) if pattern else str(getattr(self, name)())
             except NoResult as reason:
                 return str(reason)
 
         return PLACEHOLDER.sub(fill, template)
 
-    def passed(self, name: str) -> Entry:
+    def has_passed(self, name: str) -> bool:
         if name not in self.states:
             raise SystemExit(f"{TEMPLATE.name} cites '{name}': expected a step of .ci/run --list")
-        if self.states[name] != PASSED:
+        return self.states[name] == PASSED
+
+    def passed(self, name: str) -> Entry:
+        if not self.has_passed(name):
             raise NoResult(f"*No current result: {name}.*")
         return self.entries[name]
 
@@ -82,7 +93,17 @@ class Results:
 
     def quote(self, name: str, pattern: str) -> str:
         lines = "\n".join(self.find(name, pattern)).splitlines()
-        return "\n\n".join([f"{method(self.entries[name])}:", *paragraphs(lines)])
+        return "\n\n".join([*paragraphs(lines), f"Method: {self.method(name)}."])
+
+    def sentence(self, name: str, pattern: str, text: str) -> str:
+        # The outer group makes the numbers of the others their indexes.
+        groups = self.find(name, f"({pattern})")[-1]
+        return re.sub(r"\$(\d)", lambda group: with_separators(groups[int(group[1])]), text)
+
+    def method(self, name: str) -> str:
+        entry = self.passed(name)
+        command = COMMON_VARIABLES.sub("", entry.command)
+        return f"`{command}`, at `{entry.commit[:8]}` on machine {self.machines[entry.machine]}"
 
     def overview(self) -> str:
         counts = collections.Counter(f"with {NO_RESULT}" if state in STALE else state for state in self.states.values())
@@ -110,7 +131,6 @@ class Results:
         row = self.find(name, r"^Throughput of 'Quorate',.*(?:\n\|.*)*?\n\| SET, 50 connections (.*)")[0]
         _, usual, safe, *_ = re.findall(r"\| (\S+) \(", row)
         return (
-            "The table's `SET` and `GET` clients run on the leader's host, except in the last row. "
             f"With 50 connections to a follower, the defaults have {usual} times the `SET` throughput of HA Redis, "
             f"and {safe} times that of HA Redis with `appendfsync always` and `WAIT 1`."
         )
@@ -123,6 +143,18 @@ class Results:
             "On ext4 with a journal and an emulated disk that takes 1 ms per write, a single durable write takes "
             f"{ours} times the physical limit of one round trip and one fsync. In etcd {version} it takes {etcd} times "
             "that limit."
+        )
+
+    def zones(self) -> str:
+        name = "benchmark: HA Redis, three zones"
+        trip, fsync = (self.find(name, rf"^Measured: .*?{what} (\S+) µs")[0] for what in ("round trip", "fsync"))
+        (row,) = self.find(name, r"^\| SET with 1 connection, .*")
+        disk, memory = re.findall(r"([0-9.]+)×", row)
+        redis = cells(row)[1].split()[0]
+        return (
+            f"Across emulated zones, with a round trip of {milliseconds(trip)} and an fsync of {milliseconds(fsync)}, "
+            f"a single write takes {disk} times as long as in HA Redis, or {memory} times with `acknowledge = memory`. "
+            f"Redis waits for no other zone, and replies to a client on its host in {milliseconds(redis)}."
         )
 
     def pauses(self) -> str:
@@ -138,7 +170,7 @@ class Results:
         faults = sum(int(self.find(name, r"^ok: (\d+) faults")[0]) for name in hours)
         return (
             f"No write was lost in {crashes:,} leader crashes, nor in {len(hours)} hours with {faults:,} injected "
-            "faults. The hour with `acknowledge = memory` never crashed all nodes at once."
+            "faults under a light load. The hour with `acknowledge = memory` never crashed all nodes at once."
         )
 
     def seeds(self) -> str:
@@ -149,38 +181,83 @@ class Results:
             return f"{sum(float(re.findall(rf'([0-9.]+) {unit}', line)[0]) for line in totals):,.0f}"
 
         return (
-            f"{method(self.entries[names[0]])}, and likewise for each range: "
-            f"all {total('seeds')} seeds passed. They cover "
+            f"All {total('seeds')} seeds passed. They cover "
             f"{total('simulated hours')} simulated hours, {total('faults')} faults and {total('requests')} answered "
-            f"requests, with {total('losses')} permitted losses in {total('at level memory')} runs at level `memory`."
+            f"requests, with {total('losses')} permitted losses in {total('at level memory')} runs at level `memory`. "
+            f"Method: {self.method(names[0])}, and likewise for each range."
         )
 
     def fuzzing(self) -> str:
         names = self.group("guided fuzzing: ")
         inputs = [int(self.find(name, r"^#(\d+)\s+DONE")[0]) for name in names]
         return (
-            f"{method(self.entries[names[0]])}, and likewise for each parser: no failure in {len(names)} parsers, "
-            f"with {min(inputs):,} to {max(inputs):,} inputs each."
+            f"None of {len(names)} parsers failed, with {min(inputs):,} to {max(inputs):,} inputs each. "
+            f"Method: {self.method(names[0])}, and likewise for each parser."
         )
 
-    def checks(self) -> str:
-        rows = ["| check | result | seconds | machine | commit | command |", "|---|---|---:|---:|---|---|"]
-        for name in self.states:
-            cells = [NO_RESULT, "", "", "", ""]
-            if entry := self.entries.get(name):
-                result = entry.result + (f", after {len(entry.failures)} failed" if entry.failures else "")
-                machine, commit = str(self.machines[entry.machine]), f"`{entry.commit[:8]}`"
-                cells = [result, f"{entry.seconds:,}", machine, commit, command(entry).replace("|", r"\|")]
-            rows.append(f"| {name} | {' | '.join(cells)} |")
-        return "\n".join(rows)
+    def hours(self) -> str:
+        names = self.group("an hour of faults")
+        rows = [
+            "| level | faults | operations | per second | rejected | outcome unknown |",
+            "|---|---:|---:|---:|---:|---:|",
+        ]
+        for name in names:
+            self.find(name, r"^no anomaly$")
+            total, _, rejected, unknown = map(int, re.findall(r"\d+", self.find(name, r"^\d+ operations: .*")[0]))
+            figures = (int(self.find(name, r"^ok: (\d+) faults")[0]), total, round(total / 3600), rejected, unknown)
+            rows.append(f"| `{name.split()[-1]}` | {' | '.join(f'{figure:,}' for figure in figures)} |")
+        methods = "; ".join(map(self.method, names))
+        return "\n\n".join(["The checkers found no anomaly.", "\n".join(rows), f"Method: {methods}."])
+
+    def shapes(self, title: str) -> list[list[str]]:
+        """The rows of one table of the commands' benchmark, with only the figures for the largest size."""
+        (table,) = self.find("benchmark: each command", rf"^## Shapes {title}.*((?:\n\|.*)*)")
+        rows = map(cells, table.strip().splitlines()[2:])
+        return [[shape, *(figure.split(" / ")[-1] for figure in figures)] for shape, *figures in rows]
+
+    def costly_commands(self) -> str:
+        slow, growing = self.shapes("above"), self.shapes("that grow")
+        grown = [row for row in growing if row not in slow and number(row[-1]) > GROWN_RATIO_MIN]
+        rows = ["| calls | with | n | Quorate, µs | ratio | grows faster |", "|---|---|---:|---:|---:|---|"]
+        for row in sorted(slow + grown, key=lambda row: -number(row[-1])):
+            shape, size, ours, _, ratio = row
+            scene, calls = shape.split(": ", 1)
+            rows.append(f"| `{calls}` | {scene} | {size} | {ours} | {ratio} | {'yes' if row in growing else ''} |")
+        return (
+            "The next table has the shapes that miss the first target at any size, and those that grow faster and end "
+            f"above {GROWN_RATIO_MIN} times the reference. Its figures are for the largest size.\n\n" + "\n".join(rows)
+        )
+
+    def unmeasured_commands(self) -> str:
+        names = self.find("benchmark: each command", r"^Not measured: (\S+)")
+        return f"The benchmark leaves out {', '.join(f'`{name}`' for name in names).replace('|', ' ')}."
+
+    def exceptions(self) -> str:
+        """The checks that did not pass at their first attempt."""
+        names = collections.defaultdict(list)
+        for name, state in self.states.items():
+            if state != PASSED:
+                names[NO_RESULT if state in STALE else state].append(f"“{name}”")
+            elif failures := self.entries[name].failures:
+                names["passed only when repeated"].append(f"“{name}”, at attempt {len(failures) + 1}")
+        lines = [f"- **{state.capitalize()}:** {'; '.join(checks)}" for state, checks in names.items()]
+        return "\n".join(lines) or "Every check passed at its first attempt."
 
 
-def command(entry: Entry) -> str:
-    return f"`{COMMON_VARIABLES.sub('', entry.command)}`"
+def cells(row: str) -> list[str]:
+    return row.strip("| ").split(" | ")
 
 
-def method(entry: Entry) -> str:
-    return f"{command(entry)} at `{entry.commit[:8]}`"
+def number(text: str) -> float:
+    return float(text.replace(",", ""))
+
+
+def milliseconds(microseconds: str) -> str:
+    return f"{number(microseconds) / 1000:g} ms"
+
+
+def with_separators(text: str) -> str:
+    return f"{int(text):,}" if text.isdecimal() else text
 
 
 def paragraphs(lines: list[str]) -> Iterator[str]:
@@ -196,12 +273,11 @@ def paragraphs(lines: list[str]) -> Iterator[str]:
 
 
 def readme_with_summary(readme: str, page: str) -> str:
-    """The README, with the page's summary in place of its own."""
-    (summary,) = SUMMARY.findall(page)
-    updated, count = SUMMARY.subn(lambda _: summary, readme)
-    if count != 1:
-        raise SystemExit(f"{README} has {count} generated summaries: expected one, marked as in {PAGE}")
-    return updated
+    """The README, with the page's marked parts in place of its own."""
+    parts = {part[1]: part[0] for part in GENERATED.finditer(page)}
+    if (names := sorted(GENERATED.findall(readme))) != sorted(parts):
+        raise SystemExit(f"{README} has the generated parts {names}: expected {sorted(parts)}, marked as in {PAGE}")
+    return GENERATED.sub(lambda part: parts[part[1]], readme)
 
 
 def write_results(plan: Plan, record: Record) -> None:

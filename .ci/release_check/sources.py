@@ -14,8 +14,8 @@ from plan import ROOT, Step
 RECORD, PAGE, README = ".ci/record.json", "docs/results.md", "README.md"
 # Files that are made from the results. No step depends on them, or each result would outdate itself.
 OUTPUTS = (RECORD, PAGE, "docs/failover.svg")
-# The same holds for this part of the README.
-SUMMARY = re.compile(r"(?<=<!-- generated: summary -->\n).*?(?=<!-- end: summary -->)", re.DOTALL)
+# The same holds for these parts of the README.
+GENERATED = re.compile(r"<!-- generated: (\w+) -->.*?<!-- end: \1 -->", re.DOTALL)
 RULES = tomllib.loads((ROOT / ".ci/sources.toml").read_text())
 
 Patterns = tuple[str, ...]
@@ -85,7 +85,7 @@ def compile_patterns(patterns: Sequence[str]) -> Callable[[str], bool]:
 
 
 def readme_digest(text: str) -> str:
-    return digest([SUMMARY.sub("", text)])
+    return digest([GENERATED.sub("", text)])
 
 
 def digest(lines: list[str]) -> str:

@@ -270,7 +270,8 @@ class Pages(Repository):
 
     def test_only_current_results_are_cited(self) -> None:
         self.release(0, ALL)
-        cited = with_summary(f"`tests/chaos/hour faults` at `{self.git('rev-parse', 'HEAD')[:8]}`:\n\nfaults")
+        commit = self.git("rev-parse", "HEAD")[:8]
+        cited = with_summary(f"faults\n\nMethod: `tests/chaos/hour faults`, at `{commit}` on machine 1.")
         self.assertEqual(self.pages(), [cited, cited])
         self.commit({"crates/engine/src/lib.rs": "new"})
         withdrawn = with_summary("*No current result: faults.*")
@@ -291,7 +292,7 @@ class Pages(Repository):
         self.release(0, ["format", "build", "suite"])
 
     def test_each_result_names_its_machine(self) -> None:
-        self.commit({TEMPLATE: with_summary("{{ overview }}\n\n{{ checks }}")})
+        self.commit({TEMPLATE: with_summary("{{ overview }}\n\n{{ format @ }} {{ suite @ }} {{ faults @ }}")})
         self.release(0, ALL)
         record = self.record()
         record["suite"]["machine"] = "another"
@@ -299,8 +300,30 @@ class Pages(Repository):
         self.release(0, [])
         page = self.pages()[0]
         self.assertIn(f"- Machine 1: {record['format']['machine']}\n- Machine 2: another\n", page)
-        rows = re.findall(r"^\| (\w+) \| passed \| \d+ \| (\d) \|", page, re.MULTILINE)
+        rows = re.findall(r"(\w+)`, at `\w+` on machine (\d)", page)
         self.assertEqual(rows, [("format", "1"), ("suite", "2"), ("faults", "1")])
+
+    def test_a_sentence_has_the_figures_of_the_last_match(self) -> None:
+        self.write({"target/faults.sh": "echo 7 in 0.1 s; echo 12345 in 0.50 s"})
+        self.commit({TEMPLATE: with_summary(r"{{ faults ~ ^(\d+) in (\S+) s => It took $2 s for $1 writes. }}")})
+        self.release(0, ALL)
+        self.assertEqual(self.pages()[0], with_summary("It took 0.50 s for 12,345 writes."))
+
+    def test_only_checks_that_did_not_pass_at_once_are_listed(self) -> None:
+        self.write({"target/suite.sh": "exit 1", "target/faults.sh": "exit 1"})
+        self.commit({TEMPLATE: with_summary("{{ exceptions }}")})
+        self.release(1, ["format", "build", "suite", "retry", "faults"])
+        listed = "- **Passed only when repeated:** “suite”, at attempt 2\n- **Failed:** “faults”"
+        self.assertEqual(self.pages()[0], with_summary(listed))
+
+    def test_the_readme_needs_each_marked_part_of_the_page(self) -> None:
+        def limit(text: str) -> str:
+            return with_summary(text).replace("summary", "limit")
+
+        page = with_summary("a") + limit("b")
+        self.assertEqual(readme_with_summary(limit("") + with_summary(""), page), limit("b") + with_summary("a"))
+        with self.assertRaisesRegex(SystemExit, "expected .'limit', 'summary'."):
+            readme_with_summary(with_summary(""), page)
 
     def test_a_benchmark_keeps_its_tables(self) -> None:
         first, second = "| a |\n|---|\n" + "\n".join(f"| {row} |" for row in range(50)), "| b |\n| --- |\n| 1 |"
@@ -308,7 +331,7 @@ class Pages(Repository):
         template = with_summary(r"{{ benchmark: table ~ ^(?:\||in ).* }}")
         self.commit({".ci/run": HEAD + "check 'benchmark: table' 60 ./fake table", TEMPLATE: template})
         self.release(0, ["table"])
-        self.assertIn(f":\n\n{first}\n\n{second}\n\nin $HOME/file\n", self.pages()[0])
+        self.assertIn(f"-->\n{first}\n\n{second}\n\nin $HOME/file\n", self.pages()[0])
 
     def test_output_that_the_page_cannot_quote_is_an_error(self) -> None:
         self.commit({TEMPLATE: with_summary("{{ faults ~ ^other output }}")})
@@ -328,7 +351,7 @@ class Gate(Repository):
 
 class RealSteps(Repository):
     def test_the_list_is_valid_and_runs_nothing(self) -> None:
-        files = (".ci/run", "fuzz/run", "fuzz/fuzz_targets/parser.rs", TEMPLATE)
+        files = (".ci/run", "fuzz/run", "fuzz/fuzz_targets/parser.rs", TEMPLATE, README)
         self.commit({name: (ROOT / name).read_text() for name in files})
         # It also writes the page, which fails if the template names an unknown step.
         output = self.release(75, [], minutes=0)

@@ -80,6 +80,7 @@ def compare(block: Block, host: Host):
 def readme(reader: Reader):
     here = reader.site["here"]
     reader.run("Quorate", here)
+    reader.run("Try it", here)
     # It finds the cluster of `dev` by itself.
     here.sh("quorate cluster status")
 
