@@ -1,8 +1,11 @@
 //! The ordered stream that forwards a node's batches to the leader.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
+use quorate_storage::NodeId;
 use tokio::sync::{Mutex, mpsc};
 
 use super::{CallError, Link};
@@ -21,6 +24,32 @@ pub struct ForwardResponses {
     responses: mpsc::Receiver<Received>,
     /// Keeps the connection open.
     _link: Link,
+}
+
+/// Keeps the order of a peer's batches across its streams. A batch that was delayed on an old stream must not land
+/// between the resent ones: it may hold a write whose predecessor they leave out.
+#[derive(Default)]
+pub(super) struct Fence {
+    accepted: AtomicU64,
+    /// The newest connection of each peer that has delivered a batch.
+    newest: parking_lot::Mutex<BTreeMap<NodeId, u64>>,
+}
+
+impl Fence {
+    /// Numbers an incoming connection, before its handshake.
+    pub(super) fn next_connection(&self) -> u64 {
+        self.accepted.fetch_add(1, Relaxed)
+    }
+
+    /// Runs `deliver`, unless a newer connection of the peer has delivered a batch.
+    pub(super) fn pass(&self, peer: NodeId, connection: u64, deliver: impl FnOnce()) {
+        let mut all = self.newest.lock();
+        let newest = all.entry(peer).or_default();
+        if connection >= *newest {
+            *newest = connection;
+            deliver();
+        }
+    }
 }
 
 pub(super) fn stream(link: Link, responses: mpsc::Receiver<Received>) -> (ForwardSender, ForwardResponses) {

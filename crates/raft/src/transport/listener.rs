@@ -149,7 +149,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
     let broken = inner.epoch().child_token();
     let _guard = broken.clone().drop_guard();
     let me = inner.identity();
-    let addr = connection.peer;
+    let (addr, number) = (connection.peer, inner.forward_fence.next_connection());
     let handshake = async {
         let (connection, certificate) = secure::accept(options.tls.as_deref(), connection).await?;
         let mut stream = tokio::io::join(connection.reader, connection.writer);
@@ -184,6 +184,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
     let requests = Requests {
         inner: Arc::clone(inner),
         peer,
+        number,
         writer,
         permits: Arc::new(Semaphore::new(options.inflight_max)),
         broken: broken.clone(),
@@ -229,6 +230,8 @@ fn check_hello(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, Hello
 struct Requests {
     inner: Arc<Inner>,
     peer: Peer,
+    /// The connection's position among all incoming ones.
+    number: u64,
     writer: FrameWriter,
     permits: Arc<Semaphore>,
     broken: CancellationToken,
@@ -304,11 +307,10 @@ impl Requests {
             broken: self.broken.clone(),
             _permit: permit,
         };
-        match self.inner.service() {
-            Some(service) => service.forward(self.peer, received.body, response),
-            // Dropping the responder closes the connection, and the origin retries.
-            None => drop(response),
-        }
+        // Dropping the responder closes the connection, and the origin retries.
+        let Some(service) = self.inner.service() else { return };
+        let deliver = || service.forward(self.peer, received.body, response);
+        self.inner.forward_fence.pass(self.peer.identity.node, self.number, deliver);
     }
 
     /// Passes the message on to its stream. A stream that ended takes no more, until the sender starts a new one.

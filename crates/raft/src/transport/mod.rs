@@ -229,6 +229,7 @@ struct Inner {
     visits: visits::Visits,
     /// Notified when an incoming [`Channel::Forward`] connection times out.
     forward_timeouts: watch::Sender<()>,
+    forward_fence: forward::Fence,
     /// Permits for incoming connections.
     connections: Arc<Semaphore>,
     closed: CancellationToken,
@@ -333,6 +334,7 @@ impl Transport {
             incarnations: incarnations::Incarnations::default(),
             visits: visits::Visits::default(),
             forward_timeouts: watch::Sender::default(),
+            forward_fence: forward::Fence::default(),
             closed,
             listeners_closed: CancellationToken::new(),
             inbound_rejections: logged_reasons::LoggedReasons::default(),

@@ -148,6 +148,20 @@ async fn forwarded_batches_arrive_in_order_and_a_broken_stream_is_noticed() {
 }
 
 #[tokio::test]
+async fn a_batch_of_an_old_stream_does_not_follow_those_of_a_new_one() {
+    let (one, _two, echo) = pair().await;
+    let (old, mut old_replies) = one.forward(NodeId(2)).await.expect("connects");
+    let (new, mut new_replies) = one.forward(NodeId(2)).await.expect("connects again");
+    old.send("early".into(), Bytes::new()).await.expect("sent");
+    assert_eq!(old_replies.next().await, Some((1, "early".into())));
+    new.send("resent".into(), Bytes::new()).await.expect("sent");
+    assert_eq!(new_replies.next().await, Some((1, "resent".into())));
+    old.send("late".into(), Bytes::new()).await.expect("sent");
+    assert_eq!(old_replies.next().await, None);
+    assert_eq!(*echo.forwarded.lock(), ["early", "resent"]);
+}
+
+#[tokio::test]
 async fn only_members_of_the_cluster_get_beyond_the_admin_channel() {
     let (member, _) = node(identity(1), TransportOptions::default()).await;
     let addr = member.local_addr().to_string();
