@@ -99,6 +99,8 @@ mutations! {
     // Connections.
     SetupRejected "setup-rejected" "a node that cannot serve rejects WATCH or a login, and keeps the connection"
     SilentRejected "silent-rejected" "a write without a reply is rejected, and its connection stays open"
+    SwapGroups "swap-groups" "a connection's group is queued before its previous one"
+    RunBehindDroppedGroup "run-behind-dropped-group" "a group runs although an earlier one of its connection was dropped"
 
     // Transactions.
     WatchBlind "watch-blind" "a transaction runs although a watched key has changed"

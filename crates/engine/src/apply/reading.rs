@@ -123,6 +123,11 @@ impl<'a> ReadContext<'a> {
         reply: &mut Reply,
     ) {
         let (read, start) = (self.next_read(db, user), reply.len());
+        // A session command that has joined a group, such as `TIME`.
+        if let Some(run) = command.in_scripts {
+            let result = run(&mut { db }, read.reply_time.time(), args, reply);
+            return result.unwrap_or_else(|error| reply.error(&error.to_string()));
+        }
         let (state, context) = (self.state, self.calls.context);
         let may_be_large =
             !command.is_bounded() || state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;

@@ -45,6 +45,8 @@ pub(crate) struct NodeMemory {
     data_bytes: AtomicUsize,
     /// [`State::scripts_bytes`] after the last entry.
     scripts_bytes: AtomicUsize,
+    /// An upper bound of any one key's size after the last entry.
+    largest_entry_bytes: AtomicUsize,
     /// The memory ceiling after the last entry; 0 if there is none.
     pub(super) ceiling_bytes: AtomicUsize,
     /// Bytes of large replies that have not been written to their clients.
@@ -107,6 +109,7 @@ impl Default for NodeMemory {
             free_bytes: AtomicUsize::new(usize::MAX),
             data_bytes: AtomicUsize::new(0),
             scripts_bytes: AtomicUsize::new(0),
+            largest_entry_bytes: AtomicUsize::new(0),
             replies: Gauge::default(),
             garbage: Gauge::default(),
             captures: Gauge::default(),
@@ -142,6 +145,8 @@ impl NodeMemory {
         self.free_bytes.store(state.free_bytes(), Relaxed);
         self.data_bytes.store(state.used_bytes(), Relaxed);
         self.scripts_bytes.store(state.scripts_bytes(), Relaxed);
+        let largest = state.keyspace.dbs().map(|(_, db)| db.largest_entry_bytes()).max();
+        self.largest_entry_bytes.store(largest.unwrap_or(0), Relaxed);
         self.ceiling_bytes.store(state.memory.ceiling().unwrap_or(0), Relaxed);
     }
 
@@ -195,7 +200,17 @@ impl NodeMemory {
         (free / 2).max(REPLY_BYTES_MIN).saturating_sub(written_bytes)
     }
 
-    /// The same for a write. It gets more, because its reply cannot be replaced by an error.
+    /// The replies that a session may plan for one group: a part of [`NodeMemory::read_reply_bytes_max`] that leaves
+    /// space for the group before it, and for a wrong estimate.
+    pub(crate) fn group_reply_bytes_max(&self) -> usize {
+        (self.free_bytes.load(Relaxed).saturating_sub(self.replies.get()) / 8).max(REPLY_BYTES_MIN / 2)
+    }
+
+    pub(crate) fn largest_entry_bytes(&self) -> usize {
+        self.largest_entry_bytes.load(Relaxed)
+    }
+
+    /// The largest reply to a write. It gets more, because its reply cannot be replaced by an error.
     pub(crate) fn write_reply_bytes_max(&self, state: &State, written_bytes: usize) -> usize {
         let bytes_max = state.free_bytes().saturating_sub(self.replies.get()).max(2 * REPLY_BYTES_MIN);
         bytes_max.saturating_sub(written_bytes).max(WRITE_REPLY_BYTES_MIN)

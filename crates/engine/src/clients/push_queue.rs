@@ -50,6 +50,8 @@ pub(crate) struct PushQueue {
 struct Queue {
     /// An empty chunk marks the position of a reply.
     chunks: VecDeque<Bytes>,
+    /// The chunks that were ever queued.
+    pushed: u64,
     /// The longest chunk since the queue was empty.
     largest_bytes: usize,
     /// The memory of the slots of `chunks`.
@@ -70,6 +72,7 @@ impl PushQueue {
     pub(super) fn new(memory: &ClientMemory) -> PushQueue {
         let queue = Queue {
             chunks: VecDeque::new(),
+            pushed: 0,
             largest_bytes: 0,
             slots: memory.charge_buffers(0),
             closed: false,
@@ -118,6 +121,7 @@ impl PushQueue {
         let bytes = self.bytes.load(Relaxed) + chunk.len();
         queue.largest_bytes = queue.largest_bytes.max(chunk.len());
         queue.chunks.push_back(chunk);
+        queue.pushed += 1;
         let slots = queue.chunks.capacity();
         if slots >= COUNTED_SLOTS_MIN {
             queue.slots.set(slots * size_of::<Bytes>());
@@ -131,6 +135,7 @@ impl PushQueue {
         let mut queue = self.queue.lock();
         if !queue.closed {
             queue.chunks.push_back(Bytes::new());
+            queue.pushed += 1;
         }
     }
 
@@ -157,6 +162,18 @@ impl PushQueue {
         let count = queue.chunks.iter().take(chunks_max).position(Bytes::is_empty);
         let count = count.unwrap_or(queue.chunks.len().min(chunks_max));
         self.take_first(&mut queue, count)
+    }
+
+    /// Returns the position behind the pushes so far.
+    pub(crate) fn end(&self) -> u64 {
+        self.queue.lock().pushed
+    }
+
+    /// Takes the chunks before an earlier [`PushQueue::end`].
+    pub(crate) fn take_until(&self, end: u64) -> Vec<Bytes> {
+        let mut queue = self.queue.lock();
+        let count = (queue.chunks.len() as u64).saturating_sub(queue.pushed - end);
+        self.take_first(&mut queue, count as usize)
     }
 
     fn take_first(&self, queue: &mut Queue, count: usize) -> Vec<Bytes> {

@@ -16,7 +16,8 @@ use crate::membership::admin::{Call, Durability};
 use crate::node::Node;
 use crate::parts::{Departure, Replication, Stage};
 use crate::replication::health::NotReady;
-use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::chain::ChainLink;
+use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
 use crate::requests::internal_requests;
 use crate::session::{self, Admission, Backend, DataSummary, NodeFacts, ReadMode, ServerContext, StartWait};
 
@@ -54,12 +55,32 @@ impl Node {
 
 impl Backend for Node {
     async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
+        let receipt = self.submit(group, ChainLink::default()).await?;
+        self.send_submitted(false).await;
+        self.acknowledge(receipt.await.unwrap_or(Err(Failure::Unknown))).await
+    }
+
+    async fn submit(&self, group: RequestGroup, link: ChainLink) -> Result<Receipt, Failure> {
         let replication = self.replication_if_serving()?;
         // Boxed, because the future of every write would contain it.
-        let frees_data =
-            self.inner.peers.disks.restricts() && Box::pin(replication.frees_data(&group.slots)).await;
-        let replies = replication.batcher.write_freeing(group, frees_data).await;
-        let replies = replies.map_err(|failure| replication.with_cause(failure))?;
+        let frees_data = !self.has_log_space() && Box::pin(replication.frees_data(&group.slots)).await;
+        let receipt = replication.batcher.submit(group, link, frees_data).await;
+        receipt.map_err(|failure| replication.with_cause(failure))
+    }
+
+    async fn send_submitted(&self, is_always_polled: bool) {
+        if let Some(replication) = self.inner.replication.get() {
+            replication.batcher.send_submitted(is_always_polled).await;
+        }
+    }
+
+    fn has_log_space(&self) -> bool {
+        !self.inner.peers.disks.restricts()
+    }
+
+    async fn acknowledge(&self, outcome: Result<Bytes, Failure>) -> Result<Bytes, Failure> {
+        let Some(replication) = self.inner.replication.get() else { return outcome };
+        let replies = outcome.map_err(|failure| replication.with_cause(failure))?;
         if let Some(index) = replication.shared.durability.unconfirmed()
             && !replication.wait_on_disks(index).await
         {

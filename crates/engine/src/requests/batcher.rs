@@ -23,22 +23,23 @@
 //! - No group is sent later than [`Limits::hold`] after its arrival, apart from the time of long commands. No copy is
 //!   valid for longer than that.
 //! - Every group that is given up for its age or its client's departure is counted ([`pending`]).
+//! - Groups enter the log in their order of submission, and none follows a dropped one of its [chain](super::chain).
 //! - Batches complete in sequence order, and [`Limits`] bounds all queues.
 //! - A failed assertion on any task poisons the lock, and the forwarder's next poll then stops the node.
 
 mod in_flight;
 mod limits;
 mod pending;
+mod submission;
 
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use quorate_keyspace::Millis;
 use quorate_mutations::Mutation;
-use quorate_resp::Request;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -48,11 +49,9 @@ pub(crate) use self::limits::MESSAGE_BYTES_MAX;
 use self::pending::LateWrites;
 pub(crate) use self::pending::PendingGroup;
 use crate::clients::blocked::delivery_acks::DeliveryAcks;
-use crate::clients::presence::WAIT_MIN;
 use crate::clients::registry::ClientRegistry;
-use crate::requests::coalesce;
 use crate::requests::disk_admission::{DiskAdmission, SpareBytes};
-use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::group::Failure;
 use crate::requests::pacing::Pacing;
 use quorate_machine::log::batch::{self, Origin, REQUESTS_MAX};
 use quorate_machine::log::origins::Origins;
@@ -60,8 +59,6 @@ use quorate_machine::log::origins::Origins;
 /// The shortest time for which a request may be sent, and for which a copy is valid. It exceeds the error of a node's
 /// cluster time.
 const VALIDITY_MIN: Duration = Duration::from_secs(1);
-/// How long a write that has waited out a stall lets its connection look for the end of its input.
-const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The reply to a request that never entered the log because there was no leader. Clients retry it.
 pub(crate) const NO_LEADER: &str =
@@ -126,7 +123,9 @@ impl Inner {
 
     /// Returns the error reply for a group that may not be queued.
     fn rejection(&self, pending: &PendingGroup) -> Option<&'static str> {
-        if self.is_closed { Some(STOPPING) } else { self.disk.rejection(pending.claim(), pending.bytes) }
+        let own =
+            if self.is_closed { Some(STOPPING) } else { self.disk.rejection(pending.claim(), pending.bytes) };
+        own.or_else(|| pending.link.earlier_error())
     }
 
     fn groups_in_flight(&self) -> usize {
@@ -223,83 +222,6 @@ impl Batcher {
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().expect("the queue lock is not poisoned")
-    }
-
-    /// Queues a group, and returns its replies once this node has applied it.
-    ///
-    /// # Errors
-    /// See [`Failure`]: a rejected group is never executed, and an unknown one may be.
-    pub(crate) fn write(&self, group: RequestGroup) -> impl Future<Output = Result<Bytes, Failure>> {
-        self.write_freeing(group, false)
-    }
-
-    /// Like [`Batcher::write`]. A group that `frees_data` has a stronger claim to the last space of a full disk.
-    pub(crate) async fn write_freeing(
-        &self,
-        group: RequestGroup,
-        frees_data: bool,
-    ) -> Result<Bytes, Failure> {
-        let bytes: usize = group.slots.iter().map(Slot::bytes).sum();
-        if bytes > self.limits.group_bytes_max {
-            return Err(Failure::Refused(TOO_LARGE.into()));
-        }
-        let (mut pending, replies) = PendingGroup::new(group, bytes);
-        pending.frees_data = frees_data;
-        let since = pending.since;
-        if pending.received.elapsed() >= WAIT_MIN
-            && self.late.clients.stalls.with_reads_since(pending.received) >= WAIT_MIN
-        {
-            tokio::time::sleep(DEPARTURE_TIMEOUT).await;
-        }
-        if let Some(why) = self.late.check(&pending, Instant::now()) {
-            self.late.count(&pending);
-            return Err(Failure::Refused(why.into()));
-        }
-        let gathers = loop {
-            let space_freed = self.space_freed.notified();
-            {
-                let mut inner = self.lock();
-                if let Some(refusal) = inner.rejection(&pending) {
-                    return Err(Failure::Refused(refusal.into()));
-                }
-                if bytes as u64 > inner.storable_bytes {
-                    return Err(Failure::Refused(TOO_LARGE_FOR_DISK.into()));
-                }
-                // A lone group larger than the bound still passes when nothing else waits.
-                let fits =
-                    inner.queued.is_empty() || inner.queued_bytes + bytes <= self.limits.waiting_bytes_max;
-                if fits && inner.disk.try_spend(pending.claim(), bytes) {
-                    if inner.queued.is_empty() && inner.in_flight.is_empty() {
-                        self.activated.notify_one();
-                    }
-                    inner.queued.push_back(pending);
-                    inner.queued_bytes += bytes;
-                    let is_much = inner.queued_bytes >= self.limits.batch_bytes_eager;
-                    if is_much {
-                        self.flush(&mut inner, Instant::now());
-                    }
-                    break !is_much && !mem::replace(&mut inner.is_coalescing, true);
-                }
-            }
-            if tokio::time::timeout_at(since + self.limits.hold, space_freed).await.is_err() {
-                self.late.count(&pending);
-                return Err(Failure::Refused(OVERLOADED.into()));
-            }
-        };
-        if gathers {
-            coalesce::after_all_ready(|| {
-                let mut inner = self.lock();
-                inner.is_coalescing = false;
-                self.flush(&mut inner, Instant::now());
-            })
-            .await;
-        }
-        replies.await.unwrap_or(Err(Failure::Unknown))
-    }
-
-    /// Writes one internal request ([`quorate_machine::state::internal`]).
-    pub(crate) async fn write_internal(&self, request: Request) -> Result<Bytes, Failure> {
-        self.write(vec![Slot::Internal(request)].into()).await
     }
 
     /// Seals and sends as many batches as the limits allow. Runs on whichever task has a reason to send.
@@ -496,7 +418,7 @@ impl Batcher {
                 None => inner.queued.push_back(waiting),
                 Some(text) => {
                     inner.queued_bytes = inner.queued_bytes.saturating_sub(waiting.bytes);
-                    let _ = waiting.reply.send(Err(Failure::Refused(text.into())));
+                    waiting.reject(text);
                 }
             }
         }
@@ -517,7 +439,7 @@ impl Batcher {
         sealed.chain(queued).for_each(|pending| pending.busy += time);
     }
 
-    /// Fails the groups that have waited for longer than [`Limits::hold`].
+    /// Fails the groups that have waited for longer than [`Limits::hold`], and the queued ones behind them in their chains.
     pub(crate) fn expire(&self, now: Instant) {
         let mut inner = self.lock();
         let is_due = |waiting: &mut PendingGroup| self.late.age(waiting, now) >= self.limits.hold;
@@ -526,6 +448,15 @@ impl Batcher {
             self.late.reject(waiting, if inner.link.is_some() { TIMED_OUT } else { NO_LEADER });
         }
         inner.in_flight.iter_mut().for_each(|open| open.expire(now, self.limits.hold, &self.late));
+        for waiting in mem::take(&mut inner.queued) {
+            match waiting.link.earlier_error() {
+                None => inner.queued.push_back(waiting),
+                Some(why) => {
+                    inner.queued_bytes -= waiting.bytes;
+                    self.late.reject(waiting, why);
+                }
+            }
+        }
         drop(inner);
         self.space_freed.notify_waiters();
     }

@@ -2,7 +2,7 @@
 //!
 //! A connection makes one group of the requests in its input buffer, in order: writes, reads that follow a write in the
 //! same pipeline, and replies that are already known. The writes join the node's next batch, and the replies return
-//! when the node applies it. A connection has one group in flight at a time, which preserves the order.
+//! when the node applies it. The batcher keeps the order of submission, so a connection can have many groups in flight.
 //!
 //! Invariant: a group holds at least one write. A connection serves pure reads itself.
 
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use quorate_commands::{Command, Ticket, Unblock, User};
 use quorate_keyspace::DbIndex;
 use quorate_resp::Request;
+use tokio::sync::oneshot;
 
 #[doc(hidden)]
 pub use self::{BlockedClientHandle as Seat, RequestGroup as Group};
@@ -227,6 +228,9 @@ impl From<Vec<Slot>> for RequestGroup {
         RequestGroup { client: None, slots }
     }
 }
+
+/// Resolves to a submitted group's replies. If it is closed instead, the outcome is unknown.
+pub type Receipt = oneshot::Receiver<Result<Bytes, Failure>>;
 
 /// Why a group has no replies.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -3,6 +3,7 @@
 //! `session` checks the requests, and `replication` takes the batches to the leader.
 
 pub(crate) mod batcher;
+pub(crate) mod chain;
 pub(crate) mod coalesce;
 pub(crate) mod disk_admission;
 pub mod group;

@@ -20,7 +20,8 @@ use crate::apply::summary::DataSummary;
 use crate::clients::blocked::Reader;
 use crate::membership::admin::{Durability, Role};
 use crate::replication::health::NotReady;
-use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::chain::ChainLink;
+use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
 
 /// How long [`Backend::wait_for_start`] waits by default, and how often it polls.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,6 +31,39 @@ const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub trait Backend: Send + Sync + 'static {
     /// Replicates and applies a group with at least one write, and returns all its replies.
     fn write(&self, group: RequestGroup) -> impl Future<Output = Result<Bytes, Failure>> + Send;
+
+    /// The first step of [`Backend::write`]: returns once the group has its place behind all that were submitted
+    /// before. The caller then calls [`Backend::send_submitted`] before it waits for anything else.
+    fn submit(
+        &self,
+        group: RequestGroup,
+        _link: ChainLink,
+    ) -> impl Future<Output = Result<Receipt, Failure>> + Send {
+        async move {
+            let (reply, receipt) = tokio::sync::oneshot::channel();
+            let _ = reply.send(Ok(self.write(group).await?));
+            Ok(receipt)
+        }
+    }
+
+    /// The second step: sends the submitted groups together. Other sessions may leave that to a caller that
+    /// `is_always_polled`.
+    fn send_submitted(&self, _is_always_polled: bool) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// The last step: turns the outcome of a submitted group into the one that its client may see.
+    fn acknowledge(
+        &self,
+        outcome: Result<Bytes, Failure>,
+    ) -> impl Future<Output = Result<Bytes, Failure>> + Send {
+        std::future::ready(outcome)
+    }
+
+    /// Returns whether the log is known to have space for every kind of write.
+    fn has_log_space(&self) -> bool {
+        false
+    }
 
     /// Waits until reads on this node are as consistent as `mode` requires (by read index or lease). Returns the
     /// earliest time to read at.

@@ -62,7 +62,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Runs a command after all earlier requests have completed.
+    /// Runs any other command. Most of them come after all earlier requests have completed.
     pub(super) async fn run_in_order(
         &mut self,
         kind: SessionCommand,
@@ -77,6 +77,7 @@ impl<B: Backend> Session<B> {
             }
             Kind::Reset => {
                 let flow = self.subscriptions.unsubscribe_silently(&*self.backend, &self.client).await;
+                self.finish_pushes();
                 self.reset();
                 return Ok(flow);
             }

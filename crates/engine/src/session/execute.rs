@@ -1,18 +1,19 @@
 //! Request execution: groups a connection's pipelined requests, and keeps their replies in order.
 //!
-//! Requests stay *pending* for as long as they can run together:
+//! Requests stay *pending* until the input is used up, or a limit is reached:
 //!
 //! ```text
-//!   GET GET GET    │ SET GET PING INCR │ INFO
-//!   one read index │ one group         │ runs after everything before it
+//!   GET SET GET PING INCR │ INFO                            │ GET GET
+//!   one group             │ runs after everything before it │ one read index
 //! ```
 //!
-//! Leading reads share one read index and are evaluated here. From the first write on, writes and reads form one group.
-//! A transaction counts as one write or one read. A session command that needs no data joins the pending requests as a
-//! ready reply; any other waits for them.
+//! Writes are then [submitted](super::writes) with the requests around them, and the session takes new input while they
+//! commit. Reads without a write wait for the submitted groups, and are [evaluated here](super::reads). A transaction
+//! counts as one write or one read. A session command that needs no data joins the pending requests as a ready reply;
+//! any other waits for all earlier requests.
 
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use quorate_commands::{
@@ -26,10 +27,9 @@ use super::backend::Backend;
 use super::blocking::may_block;
 use super::call_meter::timing_waits;
 use super::stats::StatsIndex;
-use super::subscribe::replies_by_push;
 use super::unavailable::Failed;
-use super::{COUNTED_CHUNK_BYTES_MIN, Flow, Session};
-use crate::requests::group::{RequestGroup, Slot, count_classes};
+use super::{Flow, Session};
+use crate::requests::group::Slot;
 
 /// The most requests in one group.
 pub const GROUP_REQUESTS_MAX: usize = 1024;
@@ -71,42 +71,83 @@ impl<B: Backend> Session<B> {
     /// Returns [`Flow::More`] before all are executed if much output has gathered. The future may be dropped,
     /// but the session must be dropped with it then.
     pub async fn execute(&mut self, requests: &mut VecDeque<Request>) -> Flow {
+        self.execute_until_input(requests, None).await
+    }
+
+    /// Like [`Session::execute`]. Given `has_input`, it returns without waiting for all writes: once it is polled with
+    /// that flag set, or has the replies to a group. Call it again while [`Session::has_outstanding`] holds.
+    #[doc(hidden)]
+    pub async fn execute_until_input(
+        &mut self,
+        requests: &mut VecDeque<Request>,
+        has_input: Option<&AtomicBool>,
+    ) -> Flow {
         self.client.set_executing(true);
         self.refresh();
         self.meter.record_arrival();
         self.output.renew_allowance(&self.client);
         self.drain_pushes();
+        let completed = self.submitted.completed();
         let mut flow = self.execute_some(requests).await;
-        self.client.set_executing(false);
-        if self.client.is_revoked() {
-            flow = Flow::Close;
+        if flow == Flow::Continue {
+            flow = match has_input.filter(|_| !self.submitted.is_empty()) {
+                Some(flag) => {
+                    self.collect(|queue| queue.completed() == completed && !flag.load(Relaxed)).await
+                }
+                None => self.flush_reads().await,
+            };
         }
-        if flow == Flow::Close {
+        self.client.set_executing(false);
+        if flow == Flow::Close || self.client.is_revoked() {
+            // The submitted writes run in any case, and so get their replies.
+            let _ = Box::pin(self.collect(|_| true)).await;
             self.client.closing.store(true, Relaxed);
             requests.clear();
+            return Flow::Close;
+        }
+        if self.subscriptions.is_empty() && !self.has_outstanding() {
+            self.subscriptions.clear();
         }
         flow
     }
 
-    /// Delivers the pushes of all applied entries before the client's next requests run. So the push for any
-    /// acknowledged write precedes the replies that follow.
-    fn drain_pushes(&mut self) {
-        let notifications = &self.backend.context().notifications;
-        let listens = self.tracking.is_on() || !self.subscriptions.is_empty();
-        if listens && self.pending.is_empty() && notifications.has_undelivered() {
-            notifications.catch_up(&self.tunables.output_limits);
-            self.take_pushes();
-        }
+    /// Returns whether accepted requests have no reply yet.
+    #[doc(hidden)]
+    pub fn has_outstanding(&self) -> bool {
+        !(self.pending.is_empty() && self.submitted.is_empty())
     }
 
+    pub(super) fn has_outstanding_writes(&self) -> bool {
+        self.pending.has_writes() || !self.submitted.is_empty()
+    }
+
+    /// Accepts requests, and submits their writes.
     async fn execute_some(&mut self, requests: &mut VecDeque<Request>) -> Flow {
-        if self.pending.is_deferred() {
-            let flow = self.flush().await;
+        let must_wait = !(requests.is_empty() || self.submitted.is_empty() || self.may_overlap());
+        if must_wait || self.pending.is_deferred() {
+            let flow = Box::pin(self.flush_reads()).await;
             if flow != Flow::Continue {
                 return flow;
             }
         }
-        while let Some(request) = requests.pop_front() {
+        loop {
+            let pauses = self.output.is_full() && !requests.is_empty();
+            if requests.is_empty() || pauses || self.pending.is_full() || self.pending.changes_settings() {
+                let mut flow = self.submit_pending().await;
+                if flow == Flow::Continue && self.pending.is_full() {
+                    flow = self.flush_reads().await;
+                }
+                if flow != Flow::Continue {
+                    return flow;
+                }
+                if self.output.is_full() && !requests.is_empty() {
+                    return Flow::More;
+                }
+            }
+            if self.client.is_revoked() {
+                return Flow::Close;
+            }
+            let Some(request) = requests.pop_front() else { return Flow::Continue };
             match self.step(request).await {
                 Step::Taken => {}
                 Step::Retry(request) => {
@@ -115,36 +156,13 @@ impl<B: Backend> Session<B> {
                 }
                 Step::Close => return Flow::Close,
             }
-            let full =
-                self.pending.is_full(self.output.allowance_bytes()) || self.subscriptions.is_backlog_full();
-            // A change of settings or users may affect what the next request may do.
-            if full || self.pending.changes_settings() {
-                let flow = self.flush().await;
-                if flow != Flow::Continue {
-                    return flow;
-                }
-            }
-            if self.client.is_revoked() {
-                return Flow::Close;
-            }
-            if self.output.is_full() && !requests.is_empty() {
-                let flow = self.flush().await;
-                return if flow == Flow::Continue { Flow::More } else { flow };
-            }
         }
-        self.flush().await
     }
 
     /// Processes one request: adds it to the pending ones, or replies to it.
     ///
     /// Rare futures are boxed, so that they do not enlarge every connection's task.
     async fn step(&mut self, request: Request) -> Step {
-        if self.subscriptions.has_unlogged() && !self.can_join_unlogged(&request) {
-            let flow = Box::pin(self.log_subscriptions()).await;
-            if flow != Flow::Continue {
-                return Step::Close;
-            }
-        }
         if (self.login.awaits_startup() || self.login.is_protected())
             && Box::pin(self.await_start(&request)).await == Flow::Close
         {
@@ -166,9 +184,11 @@ impl<B: Backend> Session<B> {
         let queued = self.multi.is_open() && command.in_multi == InMulti::Queued;
         let blocks = !queued && may_block(command, &request);
         let route = command.route_of(request.args());
-        if is_paused || blocks || !queued && self.must_wait_for_pending(route) {
-            match self.flush().await {
-                Flow::Continue if !self.output.is_full() => {}
+        if self.has_outstanding() && (is_paused || blocks || !queued && self.must_wait(route)) {
+            // The replies to earlier input must not wait for a command that may be slow.
+            let has_earlier_input = !self.submitted.is_empty();
+            match Box::pin(self.flush()).await {
+                Flow::Continue if !self.output.is_full() && !has_earlier_input => {}
                 Flow::Continue | Flow::More => return Step::Retry(request),
                 Flow::Close => return Step::Close,
             }
@@ -215,18 +235,24 @@ impl<B: Backend> Session<B> {
             Route::Read(_) if blocks => Box::pin(self.execute_blocking_read(command, &request, style)).await,
             Route::Read(_) => {
                 self.push_tracking_slots(std::iter::once((command, &request)));
-                let (bytes, caller) = (request.frame_bytes(), self.login.caller(command));
-                self.pending.push_read(Slot::Read { db: self.db, command, request, style, caller }, bytes);
+                let caller = self.login.caller(command);
+                self.pending.push(Slot::Read { db: self.db, command, request, style, caller });
                 Step::Taken
             }
             Route::Write(_) => {
                 self.push_tracking_slots(std::iter::once((command, &request)));
-                let (bytes, caller) = (request.frame_bytes(), self.login.caller(command));
-                let slot = Slot::Write { db: self.db, command, request, style, caller };
-                self.pending.push_write(slot, bytes, command.changes_settings());
+                let caller = self.login.caller(command);
+                self.pending.push(Slot::Write { db: self.db, command, request, style, caller });
+                Step::Taken
+            }
+            Route::Session(SessionCommand::Time) if self.has_outstanding_writes() => {
+                self.pending.push(Slot::Read { db: self.db, command, request, style, caller: None });
                 Step::Taken
             }
             Route::Session(kind) => {
+                if matches!(kind, SessionCommand::Hello | SessionCommand::Quit) {
+                    self.finish_pushes();
+                }
                 let flow = self.session_command(kind, stats, &request, silent).await;
                 if is_shown_after {
                     self.feed_monitors(command, &request);
@@ -266,20 +292,25 @@ impl<B: Backend> Session<B> {
         self.admit(Args::new(&args)).map_err(|rejection| self.reply_to_rejection(Args::new(&args), rejection))
     }
 
-    /// Returns whether the pending requests must complete before this command.
-    fn must_wait_for_pending(&self, route: Route) -> bool {
-        match route {
-            Route::Session(SessionCommand::Exec) => {
-                let is_denied =
-                    || self.multi.queued().any(|(command, request)| !self.is_permitted(command, request));
-                !self.pending.is_empty() && (self.multi.needs_session() || is_denied())
-                    || self.multi.has(Command::is_write) && self.pending.has_only_reads()
+    /// Returns whether all earlier requests must complete before this command. `tests/commits.rs` has the reasons.
+    fn must_wait(&self, route: Route) -> bool {
+        use SessionCommand as Kind;
+        let Route::Session(kind) = route else { return false };
+        match kind {
+            Kind::Exec => {
+                self.transaction_needs_session()
+                    || self.multi.queued().any(|(command, request)| !self.is_permitted(command, request))
             }
-            // Reads before the first write need not go through the log.
-            Route::Write(_) => self.pending.has_only_reads(),
-            Route::Session(SessionCommand::Immediate(_)) => false,
-            Route::Session(_) => !self.pending.is_empty(),
-            Route::Read(_) | Route::Container | Route::Unsupported => false,
+            Kind::Time => !self.has_outstanding_writes(),
+            Kind::Immediate(_)
+            | Kind::Subscribe(_)
+            | Kind::Unsubscribe(_)
+            | Kind::AclCat
+            | Kind::AclGenpass
+            | Kind::MemoryDoctor
+            | Kind::MemoryMallocStats
+            | Kind::MemoryPurge => false,
+            _ => true,
         }
     }
 
@@ -295,7 +326,7 @@ impl<B: Backend> Session<B> {
 
     /// Moves the reply bytes from `start` on behind the pending requests.
     fn queue_reply(&mut self, start: usize) {
-        if !self.pending.is_empty() {
+        if self.has_outstanding() && self.output.reply.len() > start {
             self.pending.push(Slot::Ready(self.output.split_off(start)));
         }
     }
@@ -342,13 +373,6 @@ impl<B: Backend> Session<B> {
             self.output.reply.truncate(start);
         }
         self.queue_reply(start);
-        if replies_by_push(kind) {
-            // `CLIENT REPLY` suppresses replies, including errors, but not pushes.
-            if silent && timing_waits(Box::pin(self.log_subscriptions()), &mut waited).await == Flow::Close {
-                return Flow::Close;
-            }
-            self.take_pushes();
-        }
         // Statistics and the slow log show execution time, without waits for the cluster or for other clients.
         let took = self.meter.finish(started, waited);
         self.backend.context().stats.called(stats, took, failed);
@@ -357,62 +381,12 @@ impl<B: Backend> Session<B> {
         flow
     }
 
-    /// Executes the pending requests, or as many as the output buffer allows.
+    /// Completes all accepted requests, or as many as the output buffer allows.
     pub(super) async fn flush(&mut self) -> Flow {
-        if self.subscriptions.has_unlogged() {
-            // No other request is pending together with subscription changes.
-            return Box::pin(self.log_subscriptions()).await;
+        match self.submit_pending().await {
+            Flow::Continue => self.flush_reads().await,
+            flow => flow,
         }
-        if self.pending.is_empty() {
-            return Flow::Continue;
-        }
-        let flow =
-            if self.pending.has_writes() { self.flush_group().await } else { self.flush_reads().await };
-        if flow == Flow::Continue {
-            self.pending.clear();
-        }
-        flow
-    }
-
-    async fn flush_group(&mut self) -> Flow {
-        let mut arrival = None;
-        if self.predicts_no_ops() {
-            match self.reply_to_no_ops().await {
-                Ok(_) if self.pending.is_empty() => return Flow::Continue,
-                Ok(arrived) => arrival = Some(arrived),
-                Err(failure) => return self.fail_pending(failure),
-            }
-        }
-        let fallbacks = self.fallback_replies();
-        if !self.backend.context().memory.fits_log(self.pending.bytes()) {
-            self.pending.take_changes_settings();
-            self.reject_pending(fallbacks, &Error::MemoryCeiling.to_string());
-            return Flow::Continue;
-        }
-        let (classes, started) = (count_classes(self.pending.slots()), Instant::now());
-        let group = RequestGroup::of(self.client.handle(), self.pending.take_slots());
-        let settings = self.pending.take_changes_settings();
-        let expected = self.pending.expected_reply_bytes().min(self.output.allowance_bytes());
-        let _guard =
-            (expected >= COUNTED_CHUNK_BYTES_MIN).then(|| self.client.memory.node.expect_replies(expected));
-        if let Some(arrival) = arrival {
-            // The bound on late writes includes the wait for the read index.
-            self.client.presence.date_back(arrival);
-        }
-        let flow = match self.backend.write(group).await {
-            Ok(bytes) => {
-                self.pending.record_reply_bytes(bytes.len());
-                self.output.append(bytes, &self.client, self.backend.context());
-                Flow::Continue
-            }
-            Err(failure) => self.fail_group(fallbacks, failure),
-        };
-        self.backend.context().requests.record(&classes, started.elapsed());
-        if settings {
-            self.reload_settings();
-            Box::pin(self.backend.context().key_accesses.caught_up()).await;
-        }
-        flow
     }
 
     /// Refreshes the session's settings and users from the applied state.

@@ -8,7 +8,6 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::future::poll_fn;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -28,7 +27,8 @@ use crate::apply::shared::SharedState;
 use crate::clients::blocked::{BlockedClients, Reader};
 use crate::host::clock::unix_time;
 use crate::requests::batcher::{Batcher, LeaderLink};
-use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::chain::ChainLink;
+use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
 use crate::requests::internal_requests::unblock_group;
 use quorate_machine::level::LEVEL;
 use quorate_machine::log::batch::{self, Origin, Timestamp};
@@ -132,6 +132,12 @@ impl InMemoryBackend {
         (self.read_indexes.load(Relaxed), self.groups.load(Relaxed))
     }
 
+    /// Returns the number of log entries so far.
+    #[cfg(test)]
+    pub(super) fn entries(&self) -> u64 {
+        self.log.lock().last
+    }
+
     /// Makes the next read index request or write group fail. Calls queue up.
     pub fn fail_next(&self, failure: Failure) {
         self.failures.lock().push_back(failure);
@@ -193,9 +199,8 @@ impl InMemoryBackend {
         self.failures.lock().pop_front()
     }
 
-    /// Applies the sent batches and their follow-up requests. Returns whether there were any.
-    fn apply_sent(&self) -> bool {
-        let mut has_applied = false;
+    /// Applies the sent batches and their follow-up requests.
+    fn apply_sent(&self) {
         loop {
             let mut log = self.log.lock();
             while !self.held.load(Relaxed)
@@ -203,11 +208,10 @@ impl InMemoryBackend {
             {
                 batch::set_timestamp(&mut data, log.timestamp()).expect("the pipeline sends batches");
                 log.apply(data.freeze());
-                has_applied = true;
             }
             drop(log);
             if !self.run_background_work() {
-                return has_applied;
+                return;
             }
         }
     }
@@ -237,17 +241,28 @@ fn now() -> Millis {
 
 impl Backend for InMemoryBackend {
     async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
+        let receipt = self.submit(group, ChainLink::default()).await?;
+        self.send_submitted(false).await;
+        receipt.await.unwrap_or(Err(Failure::Unknown))
+    }
+
+    async fn submit(&self, group: RequestGroup, link: ChainLink) -> Result<Receipt, Failure> {
         self.groups.fetch_add(1, Relaxed);
         if let Some(failure) = self.failure() {
             return Err(failure);
         }
         self.apply_sent();
-        let mut writing = pin!(self.batcher.write(group));
-        poll_fn(|context| {
-            let polled = writing.as_mut().poll(context);
-            if polled.is_pending() && self.apply_sent() { writing.as_mut().poll(context) } else { polled }
-        })
-        .await
+        self.batcher.submit(group, link, false).await
+    }
+
+    async fn send_submitted(&self, _is_always_polled: bool) {
+        // Each caller applies its own batch, so none may leave the sending to another.
+        self.batcher.send_submitted(false).await;
+        self.apply_sent();
+    }
+
+    fn has_log_space(&self) -> bool {
+        true
     }
 
     async fn confirm_read(&self, mode: ReadMode) -> Result<Millis, Failure> {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  requests ──► Session::execute ──► resolve ──┬─ reads ──────► read index, then the state  ─┐
-//!                   (in order)                 ├─ writes ─────► one group ──► Backend::write ├──► replies
+//!                   (in order)                 ├─ writes ─────► groups ──► Backend::submit   ├──► replies
 //!                                              └─ session commands: HELLO, CLIENT, INFO, …  ─┘   (in order)
 //! ```
 //!
@@ -14,10 +14,11 @@
 //! Invariants:
 //! - Replies are in request order, one per request unless the client has turned them off.
 //! - A request never sees an older state than an earlier request of its connection saw or wrote.
-//! - Between calls of [`Session::execute`] no request is in progress, except for reads deferred by [`Flow::More`].
+//! - Once [`Session::execute`] returns [`Flow::Continue`], no request is in progress.
 //! - Memory is bounded: a group by [`GROUP_REQUESTS_MAX`], [`GROUP_READS_MAX`] and [`GROUP_BYTES_MAX`], a transaction
 //!   by [`TRANSACTION_BYTES_MAX`], read replies by [`OUTPUT_BYTES_PAUSE`] plus one reply, and pushes by
-//!   [`PUSH_BYTES_MAX`]. The bounds on replies shrink with the clients' share of memory (`crate::clients::memory`).
+//!   [`PUSH_BYTES_MAX`]. The bounds on replies shrink with the clients' share of memory (`crate::clients::memory`), and so
+//!   do those on the submitted groups (`writes`).
 
 mod acl;
 mod admit;
@@ -33,6 +34,7 @@ mod deliveries;
 mod diagnosis;
 mod execute;
 mod expiry_check;
+mod grouping;
 pub mod hello;
 mod in_memory;
 mod info;
@@ -52,12 +54,14 @@ mod replica_feed;
 mod replies;
 mod save;
 mod server;
+mod submitted;
 mod subscribe;
 #[cfg(test)]
 mod tests;
 mod tracking;
 mod transaction;
 mod unavailable;
+mod writes;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -80,6 +84,7 @@ pub use self::multi::TRANSACTION_BYTES_MAX;
 use self::output::Output;
 use self::pending::Pending;
 use self::psync::Handshake;
+use self::submitted::Submitted;
 use self::subscribe::Subscriptions;
 use self::tracking::Tracking;
 pub use crate::apply::summary::DataSummary;
@@ -149,6 +154,7 @@ pub struct Session<B: Backend> {
     read_mode: ReadMode,
     tunables: CachedTunables,
     pending: Pending,
+    submitted: Submitted,
     output: Output,
     /// Seeds reads with random results.
     seed: u64,
@@ -180,6 +186,7 @@ impl<B: Backend> Session<B> {
             read_mode: backend.read_mode(),
             tunables,
             pending: Pending::new(),
+            submitted: Submitted::default(),
             output: Output::new(),
             seed,
             meter: CallMeter::new(),
@@ -248,6 +255,7 @@ impl<B: Backend> Session<B> {
 
     /// Replies to malformed input. The caller must then close the connection.
     pub fn protocol_error(&mut self, error: &quorate_resp::ProtocolError) {
+        self.finish_pushes();
         if *error == quorate_resp::ProtocolError::RequestTooBig {
             self.client.note_input_limit_exceeded();
         } else {
@@ -284,11 +292,17 @@ impl<B: Backend> Session<B> {
     pub fn release(&mut self) {
         self.output.release();
         self.pending.release();
+        self.submitted.release();
     }
 
-    /// Returns the capacity of the request and reply buffers, in bytes.
+    /// Returns the capacity of the request and reply buffers, and the memory of the requests that wait for the log.
     pub fn room_bytes(&self) -> usize {
-        self.output.reply.capacity() + self.pending.capacity_bytes()
+        let waiting =
+            if self.submitted.is_empty() { 0 } else { self.submitted.held_bytes() + self.pending.bytes() };
+        self.output.reply.capacity()
+            + self.pending.capacity_bytes()
+            + self.submitted.capacity_bytes()
+            + waiting
     }
 
     /// The version of Redis to report. A starting node does not know the cluster's level yet, and reports its own:

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use quorate_commands::{Command, Error, Route};
+use quorate_commands::{Command, Error};
 use quorate_keyspace::{DbIndex, Version};
 use quorate_resp::{Reply, Request};
 
@@ -65,11 +65,6 @@ impl Multi {
     /// Returns whether any queued command matches.
     pub(super) fn has(&self, predicate: impl Fn(&Command) -> bool) -> bool {
         self.queue.iter().any(|(command, _)| predicate(command))
-    }
-
-    /// Returns whether the queue has a session command.
-    pub(super) fn needs_session(&self) -> bool {
-        self.has(|command| matches!(command.route, Route::Session(_)))
     }
 
     /// Makes `EXEC` abort, because a command could not be queued.

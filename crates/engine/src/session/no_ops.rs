@@ -88,21 +88,21 @@ impl Backoff {
 }
 
 impl<B: Backend> Session<B> {
-    /// Returns whether all pending requests would change nothing in the local state.
-    pub(super) fn predicts_no_ops(&mut self) -> bool {
+    /// Returns whether the pending requests from `first` on would all change nothing in the local state.
+    pub(super) fn predicts_no_ops(&mut self, first: usize) -> bool {
         let is_candidate = |slot: &Slot| match slot {
             Slot::Write { command, .. } => command.no_op.is_some(),
             _ => false,
         };
-        let count = self.pending.slots().len();
+        let count = self.pending.slots().len() - first;
         let is_possible = count <= REQUESTS_MAX
             && self.pending.bytes() <= BYTES_MAX
-            && self.pending.slots().iter().all(is_candidate);
-        if !is_possible || !self.pending.backoff().is_some_and(Backoff::is_due) {
+            && self.pending.slots()[first..].iter().all(is_candidate);
+        if !is_possible || !self.pending.backoff(first).is_some_and(Backoff::is_due) {
             return false;
         }
-        let is_hit = self.run_no_ops(None) == count;
-        if let Some(backoff) = self.pending.backoff() {
+        let is_hit = self.run_no_ops(first, None) == count;
+        if let Some(backoff) = self.pending.backoff(first) {
             backoff.record(is_hit);
         }
         is_hit
@@ -118,19 +118,19 @@ impl<B: Backend> Session<B> {
             true => Millis(0),
             false => self.backend.confirm_reads(mode, self.pending.slots()).await?,
         };
-        let done = self.run_no_ops(Some(now));
+        let done = self.run_no_ops(0, Some(now));
         let (completed, stale) = self.pending.slots().split_at(done);
         self.backend.context().requests.record(&count_classes(completed), started.elapsed());
         let is_stale = !stale.is_empty();
-        if let Some(backoff) = self.pending.backoff() {
+        if let Some(backoff) = self.pending.backoff(0) {
             backoff.record_confirmation(is_stale);
         }
         self.pending.remove_completed(done);
         Ok(arrival)
     }
 
-    /// Returns how many of the first pending requests change nothing. Given the time of a confirmation, also replies.
-    fn run_no_ops(&mut self, confirmed: Option<Millis>) -> usize {
+    /// Returns how many pending requests from `first` on change nothing. Given the time of a confirmation, also replies.
+    fn run_no_ops(&mut self, first: usize, confirmed: Option<Millis>) -> usize {
         let Session { backend, pending, output, seed, client, .. } = self;
         let reply = &mut output.reply;
         let (context, shown, due_by) = (backend.context(), backend.time(), backend.due_by());
@@ -166,7 +166,7 @@ impl<B: Backend> Session<B> {
                 }
                 is_no_op
             };
-            pending.slots().iter().take_while(is_no_op).count()
+            pending.slots()[first..].iter().take_while(is_no_op).count()
         });
         done.unwrap_or(0)
     }

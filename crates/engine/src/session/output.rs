@@ -16,6 +16,8 @@ pub(super) struct Output {
     /// Output that precedes `reply`.
     chunks: Vec<Bytes>,
     allowance_bytes: usize,
+    /// It must be taken before more requests run, whatever its size.
+    is_urgent: bool,
     mode: ReplyMode,
 }
 
@@ -36,6 +38,7 @@ impl Output {
             reply: Reply::new(Protocol::Resp2),
             chunks: Vec::new(),
             allowance_bytes: OUTPUT_BYTES_PAUSE,
+            is_urgent: false,
             mode: ReplyMode::On,
         }
     }
@@ -59,7 +62,12 @@ impl Output {
     /// Whether the output must be written before more requests run.
     #[inline]
     pub(super) fn is_full(&self) -> bool {
-        self.bytes() >= self.allowance_bytes
+        self.is_urgent || self.bytes() >= self.allowance_bytes
+    }
+
+    /// Makes the output count as full until it is taken.
+    pub(super) fn set_urgent(&mut self) {
+        self.is_urgent = true;
     }
 
     /// Moves the buffer's content to a chunk, which counts against the clients' memory.
@@ -111,6 +119,7 @@ impl Output {
     #[inline]
     pub(super) fn take(&mut self, client: &ConnectedClient, context: &ServerContext) -> Vec<Bytes> {
         self.finish_chunk(client, context);
+        self.is_urgent = false;
         std::mem::take(&mut self.chunks)
     }
 

@@ -1,15 +1,15 @@
-//! The requests of a connection that will run together, and the ready replies between them.
+//! The requests of a connection that are accepted but not yet submitted or evaluated, and the ready replies between them.
 //!
 //! Invariant: there are only reads and ready replies, or [`Pending::has_writes`] is true.
 
+use std::mem;
+
+use quorate_commands::Command;
 use quorate_keyspace::Millis;
 
-use super::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, OUTPUT_BYTES_PAUSE};
+use super::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX};
 use super::no_ops::{Backoff, Backoffs};
-use crate::requests::group::{Slot, Transaction};
-
-/// The expected reply to a read in a session's first group.
-const FIRST_READ_REPLY_BYTES: usize = 16 * 1024;
+use crate::requests::group::Slot;
 
 /// The pending requests, and the predictions about them that follow from earlier groups.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(super) struct Pending {
     /// The cluster time of reads that were deferred because the output is full.
     deferred_at: Option<Millis>,
     /// The expected reply to a read that joins a group, from the last such group.
-    read_reply_bytes: usize,
+    read_reply_bytes: Option<usize>,
     backoffs: Backoffs,
 }
 
@@ -35,7 +35,7 @@ impl Pending {
             has_writes: false,
             changes_settings: false,
             deferred_at: None,
-            read_reply_bytes: FIRST_READ_REPLY_BYTES,
+            read_reply_bytes: None,
             backoffs: Backoffs::default(),
         }
     }
@@ -58,13 +58,19 @@ impl Pending {
         self.bytes
     }
 
+    /// Whether any slot goes through the log.
     pub(super) fn has_writes(&self) -> bool {
         self.has_writes
     }
 
-    /// Whether there are reads and no write. Such reads need not go through the log.
-    pub(super) fn has_only_reads(&self) -> bool {
-        !self.has_writes && self.reads > 0
+    /// Returns the number of slots that precede the first write and its actions. They need not go through the log.
+    #[inline]
+    pub(super) fn leading_len(&self) -> usize {
+        if !self.has_writes {
+            return self.slots.len();
+        }
+        let before = &self.slots[..self.slots.iter().take_while(|slot| !slot.is_logged()).count()];
+        before.iter().rposition(|slot| !matches!(slot, Slot::Act(_))).map_or(0, |last| last + 1)
     }
 
     /// Whether a write may change settings or users.
@@ -73,66 +79,44 @@ impl Pending {
         self.changes_settings
     }
 
-    /// Whether no further request may join. Apply cannot pause in the middle of a group, so the replies to its reads
-    /// must fit the allowance.
+    /// Whether no further request may join.
     #[inline]
-    pub(super) fn is_full(&self, allowance_bytes: usize) -> bool {
-        let has_enough_reads = || {
-            self.reads >= GROUP_READS_MAX
-                || allowance_bytes < OUTPUT_BYTES_PAUSE && self.expected_reply_bytes() >= allowance_bytes
-        };
+    pub(super) fn is_full(&self) -> bool {
         self.slots.len() >= GROUP_REQUESTS_MAX
             || self.bytes >= GROUP_BYTES_MAX
-            || self.has_writes && has_enough_reads()
+            || self.has_writes && self.reads >= GROUP_READS_MAX
     }
 
-    /// The expected size of the replies to the reads.
-    pub(super) fn expected_reply_bytes(&self) -> usize {
-        self.reads.saturating_mul(self.read_reply_bytes)
+    pub(super) fn read_reply_bytes(&self) -> Option<usize> {
+        self.read_reply_bytes
     }
 
-    /// Records the size of the group's replies, as the expectation for the next group.
-    pub(super) fn record_reply_bytes(&mut self, bytes: usize) {
-        self.read_reply_bytes = bytes.checked_div(self.reads).unwrap_or(self.read_reply_bytes);
+    /// Records the size of the replies to a group with this many reads, as the expectation for the next group.
+    pub(super) fn record_reply_bytes(&mut self, bytes: usize, reads: usize) {
+        self.read_reply_bytes = bytes.checked_div(reads).or(self.read_reply_bytes);
     }
 
-    /// Returns the backoff of no-op predictions for the first request, if that is a write.
+    /// Returns the backoff of no-op predictions for a slot, if that is a write.
     #[inline]
-    pub(super) fn backoff(&mut self) -> Option<&mut Backoff> {
-        let Some(Slot::Write { command, request, .. }) = self.slots.first() else { return None };
+    pub(super) fn backoff(&mut self, index: usize) -> Option<&mut Backoff> {
+        let Some(Slot::Write { command, request, .. }) = self.slots.get(index) else { return None };
         Some(self.backoffs.of(command, request))
     }
 
-    /// Adds a slot that is not a request: a ready reply, or an action.
     #[inline]
     pub(super) fn push(&mut self, slot: Slot) {
+        self.count(&slot);
         self.slots.push(slot);
     }
 
     #[inline]
-    pub(super) fn push_read(&mut self, slot: Slot, bytes: usize) {
-        self.reads += 1;
-        self.bytes += bytes;
-        self.slots.push(slot);
-    }
-
-    #[inline]
-    pub(super) fn push_write(&mut self, slot: Slot, bytes: usize, changes_settings: bool) {
-        self.has_writes = true;
-        self.changes_settings |= changes_settings;
-        self.bytes += bytes;
-        self.slots.push(slot);
-    }
-
-    pub(super) fn push_transaction(&mut self, transaction: Transaction) {
-        if transaction.writes() {
+    fn count(&mut self, slot: &Slot) {
+        self.bytes += request_bytes(slot);
+        self.reads += read_count(slot);
+        if slot.is_logged() {
             self.has_writes = true;
-            self.changes_settings |= transaction.changes_settings();
-        } else {
-            self.reads += transaction.commands.len();
+            self.changes_settings |= slot.any_command(Command::changes_settings);
         }
-        self.bytes += transaction.bytes();
-        self.slots.push(Slot::Transaction(Box::new(transaction)));
     }
 
     /// Keeps the remaining reads until the output is written. They then run at the cluster time `now`.
@@ -150,26 +134,27 @@ impl Pending {
         self.deferred_at.take()
     }
 
-    /// Removes the first slots, which have their replies. They count until [`Pending::clear`].
+    /// Removes the first slots, which have their replies.
     #[inline]
     pub(super) fn remove_completed(&mut self, count: usize) {
         self.slots.drain(..count);
+        self.recount();
     }
 
-    /// Takes the slots to submit them. They count until [`Pending::clear`].
-    pub(super) fn take_slots(&mut self) -> Vec<Slot> {
-        std::mem::take(&mut self.slots)
+    /// Takes the first slots, to submit them.
+    pub(super) fn take(&mut self, count: usize) -> Vec<Slot> {
+        let is_all = count == self.slots.len();
+        let taken = if is_all { mem::take(&mut self.slots) } else { self.slots.drain(..count).collect() };
+        self.recount();
+        taken
     }
 
-    pub(super) fn take_changes_settings(&mut self) -> bool {
-        std::mem::take(&mut self.changes_settings)
-    }
-
-    /// Starts the next group.
     #[inline]
-    pub(super) fn clear(&mut self) {
-        self.slots.clear();
-        (self.bytes, self.reads, self.has_writes) = (0, 0, false);
+    fn recount(&mut self) {
+        (self.bytes, self.reads, self.has_writes, self.changes_settings) = (0, 0, false, false);
+        let slots = mem::take(&mut self.slots);
+        slots.iter().for_each(|slot| self.count(slot));
+        self.slots = slots;
     }
 
     pub(super) fn capacity_bytes(&self) -> usize {
@@ -178,5 +163,25 @@ impl Pending {
 
     pub(super) fn release(&mut self) {
         self.slots.shrink_to_fit();
+    }
+}
+
+/// Returns the size of a slot's requests.
+#[inline]
+pub(super) fn request_bytes(slot: &Slot) -> usize {
+    match slot {
+        Slot::Write { request, .. } | Slot::Read { request, .. } => request.frame_bytes(),
+        Slot::Act(_) => 0,
+        _ => slot.bytes(),
+    }
+}
+
+/// Returns how many of [`GROUP_READS_MAX`] a slot takes.
+#[inline]
+pub(super) fn read_count(slot: &Slot) -> usize {
+    match slot {
+        Slot::Read { .. } => 1,
+        Slot::Transaction(transaction) if !transaction.writes() => transaction.commands.len(),
+        _ => 0,
     }
 }

@@ -20,14 +20,23 @@ use crate::requests::group::{Slot, count_classes, summarize};
 const READ_SLICE_DURATION: Duration = Duration::from_micros(200);
 
 impl<B: Backend> Session<B> {
+    /// Replies to the submitted groups, and then to the pending requests up to the first write.
     pub(super) async fn flush_reads(&mut self) -> Flow {
+        if !self.submitted.is_empty() && self.collect(|_| true).await == Flow::Close {
+            return Flow::Close;
+        }
+        let deferred_at = self.pending.resume();
+        self.output_ready_replies();
+        let reads = &self.pending.slots()[..self.pending.leading_len()];
+        if reads.is_empty() {
+            return Flow::Continue;
+        }
         let started = Instant::now();
-        let read_index = match self.pending.resume() {
+        let read_index = match deferred_at {
             Some(now) => Ok(now),
-            None if self.pending.slots().iter().any(needs_read_index) => {
-                let read_index = self.backend.confirm_reads(self.read_mode, self.pending.slots()).await;
-                if read_index.is_ok()
-                    && self.needs_timestamp(|state, by| any_reads_due_key(self.pending.slots(), state, by))
+            None if reads.iter().any(needs_read_index) => {
+                let read_index = self.backend.confirm_reads(self.read_mode, reads).await;
+                if read_index.is_ok() && self.needs_timestamp(|state, by| any_reads_due_key(reads, state, by))
                 {
                     self.backend.commit_tick().await;
                 }
@@ -44,7 +53,7 @@ impl<B: Backend> Session<B> {
                     done => done,
                 };
                 self.pending.remove_completed(done);
-                if self.pending.is_empty() {
+                if self.pending.leading_len() == 0 {
                     return Flow::Continue;
                 }
                 if self.output.is_full() {
@@ -57,7 +66,19 @@ impl<B: Backend> Session<B> {
                 }
                 tokio::task::yield_now().await;
             },
-            Err(failure) => self.fail_pending(failure),
+            Err(failure) => self.fail_pending(self.pending.leading_len(), failure),
+        }
+    }
+
+    /// Outputs the ready replies at the front of the pending requests. They need no state lock.
+    fn output_ready_replies(&mut self) {
+        let mut done = 0;
+        while let Some(Slot::Ready(reply)) = self.pending.slots().get(done) {
+            self.output.reply.raw(reply);
+            done += 1;
+        }
+        if done > 0 {
+            self.pending.remove_completed(done);
         }
     }
 
@@ -71,7 +92,7 @@ impl<B: Backend> Session<B> {
     /// Their latency counts from `since`. Unless it `may_block`, it stops before a script that may be long.
     fn read_slice(&mut self, now: Millis, since: Instant, may_block: bool) -> usize {
         self.output.renew_allowance(&self.client);
-        let mut done = 0;
+        let (mut done, reads) = (0, self.pending.leading_len());
         let bytes_max =
             self.output.allowance_bytes().saturating_sub(self.output_bytes() - self.output.reply.len());
         let Session { backend, pending, output, seed, client, .. } = self;
@@ -82,7 +103,7 @@ impl<B: Backend> Session<B> {
             let call = CallContext::new(backend.context(), Some(client.handle()));
             let started = call.last_end();
             let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
-            while let Some(slot) = pending.get_mut(done) {
+            while let Some(slot) = pending[..reads].get_mut(done) {
                 if may_block || !slot.any_command(|command| command.runs_script) {
                     reading.run_slot(slot, reply);
                 } else if !backoffs.try_read(slot, || reading.try_script(slot, reply)) {

@@ -11,38 +11,30 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::{
-    Args, Command, Error, Route, SUBSCRIPTION_BYTES_MAX, SessionCommand, SubscriptionKind,
-};
-use quorate_resp::{Protocol, Reply, Request};
+use quorate_commands::{Args, Command, Error, SUBSCRIPTION_BYTES_MAX, SubscriptionKind};
+use quorate_resp::{Protocol, Reply};
 
-use super::backend::{Admission, Backend};
-use super::{Flow, OutputLimits, Registration, Session};
-use crate::clients::notifications::{Action, Notification, Notifications, Subscribers};
+use super::backend::Backend;
+use super::{Flow, Registration, Session};
+use crate::clients::notifications::{Action, Notification, Notifications};
 use crate::requests::group::{Act, Failure, Slot};
 use quorate_machine::state::internal;
 
 /// The most subscriptions per connection, of all kinds together.
 const SUBSCRIPTIONS_MAX: usize = 1024 * 1024;
 
-/// The most commands that are written to the log together.
-const UNLOGGED_CHANGES_MAX: usize = 1024;
-
 const TOO_LONG: &str = "ERR The channel name or pattern is too long";
 const TOO_MANY: &str =
     "ERR Too many subscriptions on this connection; unsubscribe, or use another connection";
 
-/// A connection's subscriptions, with their changes that are not logged yet.
+/// A connection's subscriptions, including the changes that are not applied yet.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions(Option<Subscriber>);
 
-/// The state while there is a subscription or an unlogged change. Dropping it removes the subscriptions.
+/// The state while there is a subscription or an outstanding change. Dropping it removes the subscriptions.
 #[derive(Debug)]
 struct Subscriber {
     names: [BTreeSet<Bytes>; 3],
-    /// Changes not yet written to the log. They are batched, because a reconnecting client may send thousands of
-    /// single-channel commands.
-    unlogged: Vec<Change>,
     client: u64,
     notifications: Arc<Notifications>,
 }
@@ -60,12 +52,7 @@ struct Change {
 impl Subscriber {
     fn new(client: u64, notifications: &Arc<Notifications>) -> Subscriber {
         notifications.add_listener();
-        Subscriber {
-            names: Default::default(),
-            unlogged: Vec::new(),
-            client,
-            notifications: Arc::clone(notifications),
-        }
+        Subscriber { names: Default::default(), client, notifications: Arc::clone(notifications) }
     }
 
     fn len(&self) -> usize {
@@ -108,11 +95,6 @@ impl Drop for RecountGuard {
     }
 }
 
-/// Returns whether a command replies with pushes.
-pub(super) fn replies_by_push(command: SessionCommand) -> bool {
-    matches!(command, SessionCommand::Subscribe(_) | SessionCommand::Unsubscribe(_))
-}
-
 /// Returns the first element of a confirmation.
 fn confirmation_kind(kind: SubscriptionKind, adds: bool) -> &'static str {
     match (kind, adds) {
@@ -142,21 +124,7 @@ impl<B: Backend> Session<B> {
         )))
     }
 
-    /// Returns whether a request can join the unlogged changes. One that may be rejected cannot, because its error must
-    /// follow their confirmations.
-    pub(super) fn can_join_unlogged(&self, request: &Request) -> bool {
-        let args: Vec<&[u8]> = request.args().collect();
-        let is_subscription =
-            |command: &Command| matches!(command.route, Route::Session(kind) if replies_by_push(kind));
-        let len = self.subscriptions.len() + args.len();
-        self.backend.admission() == Admission::Open
-            && len <= SUBSCRIPTIONS_MAX
-            && args.iter().all(|name| name.len() <= SUBSCRIPTION_BYTES_MAX)
-            && quorate_commands::resolve(Args::new(&args))
-                .is_ok_and(|command| is_subscription(command) && self.is_permitted(command, request))
-    }
-
-    /// Subscribes or unsubscribes. The confirmations are pushed once the change, and any that join it, are logged.
+    /// Subscribes or unsubscribes. The change joins the pending requests, and is confirmed once it is applied.
     pub(super) fn change_subscriptions(
         &mut self,
         kind: SubscriptionKind,
@@ -164,123 +132,58 @@ impl<B: Backend> Session<B> {
         args: Args<'_>,
     ) -> Result<(), Error> {
         let (protocol, notifications) = (self.protocol(), &self.backend.context().notifications);
-        self.subscriptions.change(kind, adds, args, protocol, self.client.id, notifications)
-    }
-
-    /// Logs the changes, and adds their confirmations to the output.
-    pub(super) async fn log_subscriptions(&mut self) -> Flow {
-        if !self.subscriptions.has_unlogged() {
-            return Flow::Continue;
+        let own = self.subscriptions.0.get_or_insert_with(|| Subscriber::new(self.client.id, notifications));
+        let (names, confirmation) = apply_change(own, kind, adds, args, protocol);
+        let error = names.iter().any(|name| name.len() > SUBSCRIPTION_BYTES_MAX && adds).then_some(TOO_LONG);
+        let change = Change { kind, adds, names, confirmation };
+        if let Some(error) = error.or((own.len() > SUBSCRIPTIONS_MAX).then_some(TOO_MANY)) {
+            own.undo(change);
+            return Err(Error::text(error));
         }
-        let flow = self.subscriptions.log(&*self.backend, &self.client).await;
-        self.take_pushes();
-        flow
+        if change.names.is_empty() {
+            self.pending.push(Slot::Ready(change.confirmation));
+        } else {
+            change
+                .into_slots(&self.client, notifications)
+                .into_iter()
+                .for_each(|slot| self.pending.push(slot));
+        }
+        Ok(())
+    }
+}
+
+impl Change {
+    /// Returns the slots that register the change on this node, and count it in the log.
+    fn into_slots(self, client: &Registration, notifications: &Arc<Notifications>) -> [Slot; 2] {
+        let Change { kind, adds, names, confirmation } = self;
+        let counts: Vec<_> =
+            names.iter().map(|name| (kind, name.clone(), if adds { 1 } else { -1 })).collect();
+        let (client, guard) = (client.handle(), RecountGuard(Some(Arc::clone(notifications))));
+        let register = Action::new(move |effects| {
+            guard.disarm();
+            effects.push(Notification::Subscribers(Box::new(move |subscribers, limits| {
+                subscribers.change(&client, kind, adds, names, confirmation, limits);
+            })));
+        });
+        [Slot::Act(Act(register)), Slot::Internal(internal::count_subscriptions(&counts))]
     }
 }
 
 impl Subscriptions {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_none()
+        self.0.as_ref().is_none_or(|own| own.len() == 0)
     }
 
-    fn len(&self) -> usize {
-        self.0.as_ref().map_or(0, Subscriber::len)
-    }
-
-    /// Returns whether changes wait to be logged. Other commands must wait for them.
+    /// Returns whether messages can arrive: the last `UNSUBSCRIBE` may not be applied yet.
     #[inline]
-    pub(super) fn has_unlogged(&self) -> bool {
-        self.0.as_ref().is_some_and(|subscriber| !subscriber.unlogged.is_empty())
-    }
-
-    #[inline]
-    pub(super) fn is_backlog_full(&self) -> bool {
-        self.0.as_ref().is_some_and(|subscriber| subscriber.unlogged.len() >= UNLOGGED_CHANGES_MAX)
+    pub(super) fn listens(&self) -> bool {
+        self.0.is_some()
     }
 
     /// Removes all subscriptions from this node. The log is updated later.
     pub(super) fn clear(&mut self) {
         self.0 = None;
-    }
-
-    fn change(
-        &mut self,
-        kind: SubscriptionKind,
-        adds: bool,
-        args: Args<'_>,
-        protocol: Protocol,
-        client: u64,
-        notifications: &Arc<Notifications>,
-    ) -> Result<(), Error> {
-        let mut own = match self.0.take() {
-            Some(subscriber) => subscriber,
-            None => Subscriber::new(client, notifications),
-        };
-        let (names, confirmation) = apply_change(&mut own, kind, adds, args, protocol);
-        let error = names.iter().any(|name| name.len() > SUBSCRIPTION_BYTES_MAX && adds).then_some(TOO_LONG);
-        let error = error.or((own.len() > SUBSCRIPTIONS_MAX).then_some(TOO_MANY)).map(Error::text);
-        let change = Change { kind, adds, names, confirmation };
-        match error {
-            Some(_) => own.undo(change),
-            None => own.unlogged.push(change),
-        }
-        self.store(own);
-        error.map_or(Ok(()), Err)
-    }
-
-    fn store(&mut self, own: Subscriber) {
-        self.0 = (own.len() > 0 || !own.unlogged.is_empty()).then_some(own);
-    }
-
-    /// Logs and registers the changes in one request, and queues their confirmations. Closes the connection if that
-    /// fails: libraries subscribe once per connection, because Redis never rejects that.
-    async fn log(&mut self, backend: &impl Backend, client: &Registration) -> Flow {
-        let Some(mut own) = self.0.take() else { return Flow::Continue };
-        let changes = std::mem::take(&mut own.unlogged);
-        let context = backend.context();
-        let notifications = Arc::clone(&context.notifications);
-        let counts: Vec<_> = changes
-            .iter()
-            .flat_map(|change| {
-                let by = if change.adds { 1 } else { -1 };
-                change.names.iter().map(move |name| (change.kind, name.clone(), by))
-            })
-            .collect();
-        let client = client.handle();
-        let enter = move |subscribers: &mut Subscribers, limits: &OutputLimits| {
-            for Change { kind, adds, names, confirmation } in changes {
-                subscribers.change(&client, kind, adds, names, confirmation, limits);
-            }
-        };
-        let result = if counts.is_empty() {
-            notifications.enqueue(vec![Notification::Subscribers(Box::new(enter))], || {
-                context.tunables().output_limits
-            });
-            Ok(Bytes::new())
-        } else {
-            let guard = RecountGuard(Some(Arc::clone(&notifications)));
-            let action = Action::new(move |effects| {
-                guard.disarm();
-                effects.push(Notification::Subscribers(Box::new(enter)));
-            });
-            let group = vec![Slot::Internal(internal::count_subscriptions(&counts)), Slot::Act(Act(action))];
-            backend.write(group.into()).await
-        };
-        let flow = match result {
-            Ok(_) => {
-                // Any task may deliver the applied effects. Afterwards, the confirmations are in the push queue.
-                while notifications.deliver_batch(&context.tunables().output_limits) {}
-                Flow::Continue
-            }
-            Err(Failure::Refused(text)) => {
-                context.stats.error(text.as_bytes());
-                Flow::Close
-            }
-            Err(Failure::Unknown) => Flow::Close,
-        };
-        self.store(own);
-        flow
     }
 
     /// Removes all subscriptions without confirmations. Once this returns, no node counts them.
@@ -289,36 +192,18 @@ impl Subscriptions {
         backend: &impl Backend,
         client: &Registration,
     ) -> Flow {
-        let Some(mut own) = self.0.take() else { return Flow::Continue };
+        let Some(mut own) = self.0.take().filter(|own| own.len() > 0) else { return Flow::Continue };
         let context = backend.context();
-        let notifications = Arc::clone(&context.notifications);
-        let client = client.handle();
-        let names = std::mem::take(&mut own.names);
-        let counts: Vec<_> = SubscriptionKind::ALL
-            .into_iter()
-            .zip(&names)
-            .flat_map(|(kind, names)| names.iter().map(move |name| (kind, name.clone(), -1)))
-            .collect();
-        let guard = RecountGuard(Some(Arc::clone(&notifications)));
-        let action = Action::new(move |effects| {
-            guard.disarm();
-            effects.push(Notification::Subscribers(Box::new(move |subscribers, limits| {
-                for (kind, names) in SubscriptionKind::ALL.into_iter().zip(names) {
-                    subscribers.change(
-                        &client,
-                        kind,
-                        false,
-                        names.into_iter().collect(),
-                        Bytes::new(),
-                        limits,
-                    );
-                }
-            })));
+        let all = SubscriptionKind::ALL.into_iter().zip(std::mem::take(&mut own.names));
+        let slots = all.filter(|(_, names)| !names.is_empty()).flat_map(|(kind, names)| {
+            let change =
+                Change { kind, adds: false, names: names.into_iter().collect(), confirmation: Bytes::new() };
+            change.into_slots(client, &context.notifications)
         });
-        let group = vec![Slot::Internal(internal::count_subscriptions(&counts)), Slot::Act(Act(action))];
-        match backend.write(group.into()).await {
+        let slots: Vec<_> = slots.collect();
+        match backend.write(slots.into()).await {
             Ok(_) => {
-                while notifications.deliver_batch(&context.tunables().output_limits) {}
+                context.notifications.catch_up(&context.tunables().output_limits);
                 Flow::Continue
             }
             // Dropping the subscriber removes its registrations, and the log is updated later.

@@ -10,7 +10,7 @@
 //!
 //! Invariants:
 //! - No queued command takes effect before `EXEC`, or at all if the transaction is aborted or discarded.
-//! - Session commands (`PING`, `CLIENT SETNAME`, `INFO` …) run after the data commands, and only if those ran. `SELECT`
+//! - Session commands (`CLIENT SETNAME`, `INFO` …) run after the data commands, and only if those ran. `SELECT`
 //!   and `HELLO` still apply to the commands queued after them.
 
 use std::time::{Duration, Instant};
@@ -96,12 +96,24 @@ impl<B: Backend> Session<B> {
         if transaction.commands.len() < parts.len() {
             return self.execute_alone(transaction, parts).await.into();
         }
-        self.pending.push_transaction(transaction);
+        self.pending.push(Slot::Transaction(Box::new(transaction)));
         Step::Taken
+    }
+
+    /// Returns whether the open transaction has commands that only the session can run. Among writes, `PING`, `ECHO` and
+    /// `TIME` run like reads.
+    pub(super) fn transaction_needs_session(&self) -> bool {
+        use ImmediateCommand::{Echo, Ping};
+        let is_among_writes = self.has_outstanding_writes() || self.multi.has(Command::is_write);
+        self.multi.has(|command| match command.route {
+            Route::Session(SessionCommand::Time | SessionCommand::Immediate(Ping | Echo)) => !is_among_writes,
+            route => matches!(route, Route::Session(_)),
+        })
     }
 
     /// Takes the queue, and splits it into a transaction of its data commands, and the order of all replies.
     fn take_transaction(&mut self, command: &'static Command, style: Style) -> (Transaction, Vec<Part>) {
+        let needs_session = self.transaction_needs_session();
         let (queue, watched) = self.multi.take(&self.client);
         let stats = &self.backend.context().stats;
         let (mut db, mut protocol) = (self.db, style.protocol);
@@ -119,7 +131,7 @@ impl<B: Backend> Session<B> {
             }
             asks_user |= command.asks_user;
             match command.route {
-                Route::Session(kind) => {
+                Route::Session(kind) if needs_session => {
                     if kind == SessionCommand::Immediate(ImmediateCommand::Select) {
                         let number = parse_i64(request.arg(1));
                         // Decided here: the transaction itself may raise `databases` before `SELECT` gets its reply.
@@ -195,7 +207,7 @@ impl<B: Backend> Session<B> {
                     let start = self.output.reply.len();
                     let done = self.session_command(kind, stats, &request, false).await;
                     // Subscriptions are confirmed within the transaction's reply, not after it.
-                    if done == Flow::Close || self.log_subscriptions().await == Flow::Close {
+                    if done == Flow::Close || self.flush().await == Flow::Close {
                         flow = Flow::Close;
                     }
                     // A command that turns replies off still needs an element in this reply.
@@ -212,7 +224,7 @@ impl<B: Backend> Session<B> {
     /// Runs the transaction's data commands and returns their reply.
     async fn run_data_commands(&mut self, transaction: Transaction) -> Result<Bytes, Failure> {
         // Only the transaction's tracking slots can be pending.
-        let mut group = self.pending.take_slots();
+        let mut group = self.pending.take(self.pending.slots().len());
         group.push(Slot::Transaction(Box::new(transaction)));
         if group.iter().any(Slot::is_logged) {
             return self.backend.write(RequestGroup::of(self.client.handle(), group)).await;

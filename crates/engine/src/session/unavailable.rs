@@ -66,11 +66,21 @@ impl From<Failure> for Failed {
 }
 
 /// The reply to a request if its group is rejected.
+#[derive(Debug)]
 pub(super) enum FallbackReply {
     /// Its ready reply.
     Ready(Bytes),
     /// An error, unless the flag says that the client wants no reply.
     Error(&'static Command, bool),
+}
+
+/// Returns the reply of each request in case the group is rejected.
+pub(super) fn fallback_replies(slots: &[Slot]) -> Vec<FallbackReply> {
+    let fallback = |slot: &Slot| match slot {
+        Slot::Ready(bytes) => Some(FallbackReply::Ready(bytes.clone())),
+        _ => slot.command().map(|(command, style)| FallbackReply::Error(command, style.silent)),
+    };
+    slots.iter().filter_map(fallback).collect()
 }
 
 /// Whether libraries rely on a command to succeed: it concerns the connection's login, database, subscriptions,
@@ -189,9 +199,10 @@ impl<B: Backend> Session<B> {
         self.fail_group(vec![FallbackReply::Error(command, style.silent)], failure)
     }
 
-    /// Replies to the pending requests, which the node could not serve.
-    pub(super) fn fail_pending(&mut self, failure: Failure) -> Flow {
-        self.fail_group(self.fallback_replies(), failure)
+    /// Replies to the first pending requests, which the node could not serve.
+    pub(super) fn fail_pending(&mut self, count: usize, failure: Failure) -> Flow {
+        let slots = self.pending.take(count);
+        self.fail_group(fallback_replies(&slots), failure)
     }
 
     pub(super) fn fail_group(&mut self, fallbacks: Vec<FallbackReply>, failure: Failure) -> Flow {
@@ -212,15 +223,6 @@ impl<B: Backend> Session<B> {
         }
         self.output.reply.truncate(end);
         Flow::Close
-    }
-
-    /// Returns the reply of each pending request in case the group is rejected.
-    pub(super) fn fallback_replies(&self) -> Vec<FallbackReply> {
-        let fallback = |slot: &Slot| match slot {
-            Slot::Ready(bytes) => Some(FallbackReply::Ready(bytes.clone())),
-            _ => slot.command().map(|(command, style)| FallbackReply::Error(command, style.silent)),
-        };
-        self.pending.slots().iter().filter_map(fallback).collect()
     }
 
     /// Replies with the error to all pending requests, except those with a ready reply.

@@ -5,6 +5,8 @@
 //!   └────────────────◄──────────────── nothing to do: wait ◄─────────────────────────────┘
 //! ```
 //!
+//! New input interrupts the wait for writes that are committing, so that it is submitted behind them at once.
+//!
 //! Push messages are written after the replies, between requests. A blocked client (`BLPOP`) gets them at once, because
 //! all of its earlier replies have been written.
 //!
@@ -16,7 +18,7 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
@@ -93,7 +95,7 @@ struct Connection<B: Backend, R, W> {
     meter: Meter,
     /// The client has sent its last byte.
     input_ended: bool,
-    /// Read commands are unfinished because the output limit was reached.
+    /// Requests are unfinished, because the output had to be written first.
     unfinished: bool,
     /// Since when the output exceeds the soft limit.
     over_soft_limit: Option<Instant>,
@@ -257,14 +259,19 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         if !self.meter.has_output_space(&self.output) {
             return Ok(false);
         }
-        let error = self.decode();
-        if self.requests.is_empty() && !self.unfinished {
-            let Some(error) = error else { return Ok(false) };
+        let decoded = self.decode();
+        if !self.requests.is_empty() && !self.unfinished {
+            self.client.presence.note_requests();
+        } else if !self.unfinished && !self.session.has_outstanding() {
+            let Err(error) = decoded else { return Ok(false) };
             self.session.protocol_error(&error);
             self.take_output()?;
             return Err(End::AfterReplies);
         }
-        self.client.presence.note_requests();
+        // A draining connection must come to a moment without outstanding requests.
+        let overlaps = decoded.is_ok() && !drain.is_set() && !self.meter.is_short();
+        let has_input = AtomicBool::new(decoded == Ok(true));
+        let partial_bytes = if overlaps && decoded == Ok(false) { self.input.bytes.len() } else { 0 };
         self.take_all_pushes()?;
         self.publish_buffer_sizes();
         self.meter.note_requests(&self.requests);
@@ -277,7 +284,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             let (client, over_soft_limit) = (&*self.client, &mut self.over_soft_limit);
             let context = backend.context();
             let stats = &context.stats;
-            let mut execute = pin!(session.execute(requests));
+            let mut execute = pin!(session.execute_until_input(requests, overlaps.then_some(&has_input)));
             loop {
                 let tunables = context.tunables();
                 let too_slow = soft_limit_expired(*over_soft_limit, client, &tunables);
@@ -307,7 +314,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                         }
                     }
                     () = too_slow => return Err(over_output_limit(client)),
-                    read = read_ahead(reader, input, client, &tunables, meter.is_short()), if !*input_ended => {
+                    read = read_ahead(reader, input, client, &tunables, meter, partial_bytes), if !*input_ended => {
                         let Some(read) = read else {
                             meter.record(input, output);
                             continue;
@@ -327,6 +334,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                             }
                         } else {
                             client.presence.note_input();
+                            has_input.store(true, Relaxed);
                         }
                         input.record_read(Instant::now());
                         stats.reads.fetch_add(1, Relaxed);
@@ -352,9 +360,10 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         if flow == Flow::Close { Err(End::AfterReplies) } else { Ok(true) }
     }
 
-    fn decode(&mut self) -> Option<ProtocolError> {
+    /// Returns whether the input buffer may hold further whole requests.
+    fn decode(&mut self) -> Result<bool, ProtocolError> {
         if self.unfinished {
-            return None;
+            return Ok(!self.input.bytes.is_empty());
         }
         // `AUTH` changes the limits, so decode one request at a time until then.
         let requests_max = if self.session.must_authenticate() { 1 } else { self.meter.requests_max() };
@@ -362,20 +371,20 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         self.decoder.set_limits(self.session.limits());
         let mut decoded_bytes = 0;
         while self.requests.len() < requests_max {
-            match self.decoder.decode(&mut self.input.bytes) {
-                Ok(Some(request)) => {
+            match self.decoder.decode(&mut self.input.bytes)? {
+                Some(request) => {
                     decoded_bytes += request.frame_bytes();
                     self.requests.push_back(request);
                 }
-                Ok(None) => {
+                None => {
                     let bytes_max = || self.meter.group_bytes_max();
-                    let read = self.input.read_more(&mut self.reader, decoded_bytes, bytes_max)?;
+                    let read = self.input.read_more(&mut self.reader, decoded_bytes, bytes_max);
+                    let Some(read) = read else { return Ok(false) };
                     self.on_read(Ok(read));
                 }
-                Err(error) => return Some(error),
             }
         }
-        None
+        Ok(!self.input.bytes.is_empty())
     }
 
     /// Queues the session's replies, and enforces the output limits.

@@ -15,6 +15,8 @@ use futures_util::FutureExt;
 use quorate_engine::session::{ConnectedClient, Tunables};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
+use super::meter::Meter;
+
 /// Input that is read ahead while requests execute. For a blocked client the limit is the maximum request size instead,
 /// so that a disconnect behind pipelined requests is noticed.
 pub const READ_AHEAD_BYTES_MAX: usize = 64 * 1024;
@@ -182,20 +184,24 @@ impl Input {
 }
 
 /// Reads ahead while requests execute, up to the limit. Returns `None` after it has freed the buffer of a blocked client.
+/// The `partial_bytes` of an incomplete request do not count, so that it too can be submitted while writes commit.
 /// Only this task changes whether the client is blocked, and it does so before polling this future.
 pub(super) async fn read_ahead(
     reader: &mut (impl AsyncRead + Unpin),
     input: &mut Input,
     client: &ConnectedClient,
     tunables: &Tunables,
-    is_short: bool,
+    meter: &Meter,
+    partial_bytes: usize,
 ) -> Option<io::Result<usize>> {
+    let is_short = meter.is_short();
     poll_fn(|context| {
         let is_blocked = client.is_between_replies();
         let bytes_max = match (is_blocked, is_short) {
             (true, _) => tunables.request_bytes_max,
             (false, true) => 1,
-            (false, false) => READ_AHEAD_BYTES_MAX,
+            (false, false) if partial_bytes == 0 => READ_AHEAD_BYTES_MAX,
+            (false, false) => READ_AHEAD_BYTES_MAX + partial_bytes.min(meter.group_bytes_max()),
         };
         if input.bytes.len() >= bytes_max {
             return Poll::Pending;

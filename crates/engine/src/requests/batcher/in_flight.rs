@@ -15,7 +15,7 @@ use quorate_mutations::Mutation;
 use quorate_resp::Request;
 use tokio::time::Instant;
 
-use super::{Failure, LateWrites, PendingGroup, VALIDITY_MIN, fail};
+use super::{Failure, LateWrites, PendingGroup, TIMED_OUT, VALIDITY_MIN, fail};
 use crate::clients::presence::WAIT_MIN;
 
 /// The slowest link that a copy has time to cross: it is valid for one second longer for each of this many bytes in flight.
@@ -55,10 +55,11 @@ impl InFlightBatch {
         let mut batch = BatchBuilder::with_capacity(self.bytes + 64);
         let (mut left_out, mut has_command) = (Vec::new(), false);
         for pending in self.groups.iter_mut().filter(|pending| pending.missing_from.is_none()) {
-            // A younger group was checked when it was queued.
-            if now - pending.received.min(pending.since) >= WAIT_MIN
-                && let Some(why) = late.check(pending, now)
+            // A younger group was checked for its age when it was queued.
+            let is_young = now - pending.received.min(pending.since) < WAIT_MIN;
+            if let Some(why) = if is_young { pending.link.earlier_error() } else { late.check(pending, now) }
             {
+                pending.link.give_up(why);
                 left_out.push((pending, why));
                 continue;
             }
@@ -83,7 +84,10 @@ impl InFlightBatch {
     /// sequence numbers have no gaps.
     pub(super) fn expire(&mut self, now: Instant, hold: Duration, late: &LateWrites) {
         if now - self.sealed >= hold.saturating_add(self.busy) && !Mutation::LateWrite.is_on() {
-            self.groups.iter().for_each(|pending| late.count(pending));
+            for pending in &self.groups {
+                late.count(pending);
+                pending.link.give_up(TIMED_OUT);
+            }
             fail(mem::take(&mut self.groups), &Failure::Unknown);
         }
     }

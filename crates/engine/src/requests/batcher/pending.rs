@@ -12,14 +12,16 @@ use tokio::time::Instant;
 use super::{ABANDONED, TIMED_OUT};
 use crate::clients::registry::ClientRegistry;
 use crate::metrics::IncidentKind;
+use crate::requests::chain::ChainLink;
 use crate::requests::disk_admission::Claim;
-use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
 
 /// A group and the connection that waits for its replies.
 #[derive(Debug)]
 pub(crate) struct PendingGroup {
     pub(crate) group: RequestGroup,
     pub(crate) reply: oneshot::Sender<Result<Bytes, Failure>>,
+    pub(super) link: ChainLink,
     pub(super) bytes: usize,
     /// Whether it is known to [free data](crate::requests::disk_admission::frees_data).
     pub(super) frees_data: bool,
@@ -36,10 +38,7 @@ pub(crate) struct PendingGroup {
 }
 
 impl PendingGroup {
-    pub(crate) fn new(
-        group: RequestGroup,
-        bytes: usize,
-    ) -> (PendingGroup, oneshot::Receiver<Result<Bytes, Failure>>) {
+    pub(crate) fn new(group: RequestGroup, link: ChainLink, bytes: usize) -> (PendingGroup, Receipt) {
         let (reply, replies) = oneshot::channel();
         let now = Instant::now();
         let (received, since) = group.client.as_ref().map_or((now, now), |client| client.presence.dates(now));
@@ -48,6 +47,7 @@ impl PendingGroup {
             PendingGroup {
                 group,
                 reply,
+                link,
                 bytes,
                 frees_data: false,
                 received,
@@ -58,6 +58,12 @@ impl PendingGroup {
             },
             replies,
         )
+    }
+
+    /// Notifies the client that the group has not run, and never will.
+    pub(super) fn reject(self, why: &'static str) {
+        self.link.give_up(why);
+        let _ = self.reply.send(Err(Failure::Refused(why.into())));
     }
 
     pub(super) fn claim(&self) -> Claim<'_> {
@@ -90,7 +96,7 @@ pub(super) struct LateWrites {
 }
 
 impl LateWrites {
-    /// Returns the error reply if it is too late to send the group.
+    /// Returns the error reply if it is too late to send the group, or an earlier one of its chain.
     pub(super) fn check(&self, pending: &PendingGroup, now: Instant) -> Option<&'static str> {
         if Mutation::LateWrite.is_on() {
             None
@@ -99,7 +105,9 @@ impl LateWrites {
         }) {
             Some(ABANDONED)
         } else {
-            (self.age(pending, now) >= self.age_max).then_some(TIMED_OUT)
+            (self.age(pending, now) >= self.age_max)
+                .then_some(TIMED_OUT)
+                .or_else(|| pending.link.earlier_error())
         }
     }
 
@@ -118,14 +126,14 @@ impl LateWrites {
         let Some(client) = &pending.group.client else { return };
         client.presence.note_dropped();
         let source = client.source();
-        for _ in pending.group.slots.iter().filter(|slot| slot.is_logged()) {
+        for _ in pending.group.slots.iter().filter(|slot| slot.is_logged() && slot.command().is_some()) {
             self.clients.incidents.record(IncidentKind::WriteDropped, "", &source);
         }
     }
 
-    /// Notifies the client that the group has not run, and never will.
+    /// Counts and rejects a group.
     pub(super) fn reject(&self, pending: PendingGroup, why: &'static str) {
         self.count(&pending);
-        let _ = pending.reply.send(Err(Failure::Refused(why.into())));
+        pending.reject(why);
     }
 }

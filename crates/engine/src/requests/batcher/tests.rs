@@ -2,18 +2,21 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_commands::{Ticket, Unblock};
 use quorate_keyspace::DbIndex;
 use quorate_raft::NodeId;
-use quorate_resp::Protocol;
+use quorate_resp::{Protocol, Request};
 
 use super::*;
-use crate::requests::group::Style;
+use crate::requests::chain::ChainLink;
+use crate::requests::group::{RequestGroup, Slot, Style};
 use crate::requests::pacing::{CONCURRENT_GROUPS_MIN, STREAK_MIN};
 use quorate_machine::log::batch::{EntryData, REQUESTS_MAX};
 use quorate_machine::state::internal;
 
+mod chains;
 mod late_writes;
 
 #[derive(Clone, Default)]
@@ -69,7 +72,11 @@ type Task = tokio::task::JoinHandle<Result<Bytes, Failure>>;
 
 fn begin(batcher: &Arc<Batcher>, bytes: usize) -> Task {
     let batcher = batcher.clone();
-    tokio::spawn(async move { batcher.write(group(bytes)).await })
+    tokio::spawn(async move {
+        let receipt = batcher.submit(group(bytes), ChainLink::default(), false).await?;
+        batcher.send_submitted(true).await;
+        receipt.await.unwrap_or(Err(Failure::Unknown))
+    })
 }
 
 /// Submits one group, and waits until it is queued or sent.

@@ -3,11 +3,13 @@
 mod acl;
 mod blocking;
 mod client;
+mod commits;
 mod connection;
 mod golden;
 mod host_hooks;
 mod node;
 mod outcomes;
+mod overlap;
 mod pipeline;
 mod pubsub;
 mod tracking;

@@ -36,7 +36,8 @@ async fn writes_that_change_nothing_share_a_read_index() {
 async fn pipelined_requests_are_grouped() {
     check_rounds("GET a\nGET b\nPING\nGET c", (1, 0), "$-1|$-1|+PONG|$-1|").await;
     check_rounds("SET a 1\nGET a\nPING\nINCR a\nGET a", (0, 1), "+OK|$1|1|+PONG|:2|$1|2|").await;
-    check_rounds("GET a\nSET a 1\nGET a\nSET a 2\nGET a", (1, 1), "$-1|+OK|$1|1|+OK|$1|2|").await;
+    check_rounds("GET a\nSET a 1\nGET a\nSET a 2\nGET a", (0, 1), "$-1|+OK|$1|1|+OK|$1|2|").await;
+    check_rounds("KEYS *\nSET a 1", (1, 1), "*0|+OK|").await;
     check_rounds("PING\nECHO hi", (0, 0), "+PONG|$2|hi|").await;
     check_rounds("SET a 1\nRESET\nGET a", (1, 1), "+OK|+RESET|$1|1|").await;
     check_rounds("COMMAND COUNT", (0, 0), &TestClient::new().run("COMMAND COUNT").await).await;

@@ -180,3 +180,13 @@ async fn transactions_and_scripts_publish() {
         format!("+OK|+QUEUED|*1|{}", sent('*', &["subscribe", "b", ":1"]))
     );
 }
+
+#[tokio::test]
+async fn messages_precede_a_change_of_protocol_and_the_end_of_the_connection() {
+    for last in ["RESET", "HELLO 2", "QUIT"] {
+        let mut client = TestClient::new();
+        client.run("HELLO 3\nSUBSCRIBE c").await;
+        let output = client.run(&format!("PUBLISH c m\n{last}")).await;
+        assert!(output.starts_with(":1|>3|$7|message|$1|c|$1|m|"), "{last}: {output}");
+    }
+}

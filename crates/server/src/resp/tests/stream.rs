@@ -243,3 +243,19 @@ async fn a_unix_socket_is_served_and_removed() {
     served.stop().await;
     assert!(!path.exists());
 }
+
+#[tokio::test]
+async fn input_is_submitted_while_earlier_writes_commit() {
+    let server = TestServer::new().await;
+    let mut client = server.connect().await;
+    server.backend.hold();
+    let large = "v".repeat(300_000);
+    for (groups, request) in (1..).zip([&["INCR", "n"][..], &["SET", "k", &large], &["INCR", "n"]]) {
+        client.send(encoded(request)).await;
+        until("it is submitted", || server.backend.rounds().1 == groups).await;
+    }
+    client.send("GET n\r\n*x\r\n").await;
+    server.backend.release();
+    let replies = ":1\r\n+OK\r\n:2\r\n$1\r\n2\r\n-ERR Protocol error: invalid multibulk length\r\n";
+    assert_eq!(client.read_to_end().await, replies);
+}

@@ -2,6 +2,7 @@
 
 use tokio::time::advance;
 
+use super::super::submission::DEPARTURE_TIMEOUT;
 use super::*;
 use crate::clients::registry::{ClientOrigin, ConnectedClient};
 use crate::metrics::IncidentKind;

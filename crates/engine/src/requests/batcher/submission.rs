@@ -1,0 +1,120 @@
+//! The batcher's entry: admits a group to the queue, and has the queue sent.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_mutations::Mutation;
+use quorate_resp::Request;
+use tokio::time::Instant;
+
+use super::{Batcher, Inner, OVERLOADED, PendingGroup, TOO_LARGE, TOO_LARGE_FOR_DISK};
+use crate::clients::presence::WAIT_MIN;
+use crate::requests::chain::ChainLink;
+use crate::requests::coalesce;
+use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
+
+/// How long a write that has waited out a stall lets its connection look for the end of its input.
+pub(super) const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(5);
+
+impl Batcher {
+    /// Queues a group, and returns its replies once this node has applied it.
+    ///
+    /// # Errors
+    /// See [`Failure`]: a rejected group is never executed, and an unknown one may be.
+    pub(crate) async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
+        let receipt = self.submit(group, ChainLink::default(), false).await?;
+        self.send_submitted(false).await;
+        receipt.await.unwrap_or(Err(Failure::Unknown))
+    }
+
+    /// Writes one internal request ([`quorate_machine::state::internal`]).
+    pub(crate) async fn write_internal(&self, request: Request) -> Result<Bytes, Failure> {
+        self.write(vec![Slot::Internal(request)].into()).await
+    }
+
+    /// Returns once a group is queued, which fixes its order. Call [`Batcher::send_submitted`] before any other wait. A
+    /// group that `frees_data` has a stronger claim to the last space of a full disk.
+    pub(crate) async fn submit(
+        &self,
+        group: RequestGroup,
+        link: ChainLink,
+        frees_data: bool,
+    ) -> Result<Receipt, Failure> {
+        let bytes: usize = group.slots.iter().map(Slot::bytes).sum();
+        if bytes > self.limits.group_bytes_max {
+            return Err(Failure::Refused(TOO_LARGE.into()));
+        }
+        let (mut pending, receipt) = PendingGroup::new(group, link, bytes);
+        pending.frees_data = frees_data;
+        if pending.received.elapsed() >= WAIT_MIN
+            && self.late.clients.stalls.with_reads_since(pending.received) >= WAIT_MIN
+        {
+            self.flush(&mut self.lock(), Instant::now());
+            tokio::time::sleep(DEPARTURE_TIMEOUT).await;
+        }
+        if let Some(why) = self.late.check(&pending, Instant::now()) {
+            self.late.count(&pending);
+            return Err(Failure::Refused(why.into()));
+        }
+        loop {
+            let space_freed = self.space_freed.notified();
+            {
+                let mut inner = self.lock();
+                if let Some(refusal) = inner.rejection(&pending) {
+                    return Err(Failure::Refused(refusal.into()));
+                }
+                if bytes as u64 > inner.storable_bytes {
+                    return Err(Failure::Refused(TOO_LARGE_FOR_DISK.into()));
+                }
+                // A lone group larger than the bound still passes when nothing else waits.
+                let fits =
+                    inner.queued.is_empty() || inner.queued_bytes + bytes <= self.limits.waiting_bytes_max;
+                if fits && inner.disk.try_spend(pending.claim(), bytes) {
+                    self.enqueue(&mut inner, pending);
+                    return Ok(receipt);
+                }
+                // The caller's earlier groups may be what fills the queue.
+                self.flush(&mut inner, Instant::now());
+            }
+            if tokio::time::timeout_at(pending.since + self.limits.hold, space_freed).await.is_err() {
+                self.late.count(&pending);
+                return Err(Failure::Refused(OVERLOADED.into()));
+            }
+        }
+    }
+
+    fn enqueue(&self, inner: &mut Inner, pending: PendingGroup) {
+        if inner.queued.is_empty() && inner.in_flight.is_empty() {
+            self.activated.notify_one();
+        }
+        inner.queued_bytes += pending.bytes;
+        if Mutation::SwapGroups.is_on()
+            && let Some(at) = inner.queued.iter().rposition(|other| other.link.is_in_chain_of(&pending.link))
+        {
+            inner.queued.insert(at, pending);
+        } else {
+            inner.queued.push_back(pending);
+        }
+        if inner.queued_bytes >= self.limits.batch_bytes_eager {
+            self.flush(inner, Instant::now());
+        }
+    }
+
+    /// Lets all ready tasks submit, and then sends what the limits allow. Those tasks leave that to a caller that
+    /// `is_always_polled`, which a future of an embedding application may not be.
+    pub(crate) async fn send_submitted(&self, is_always_polled: bool) {
+        {
+            let mut inner = self.lock();
+            if inner.is_coalescing || inner.queued.is_empty() {
+                return;
+            }
+            inner.is_coalescing = is_always_polled;
+        }
+        coalesce::after_all_ready(|| {
+            let mut inner = self.lock();
+            inner.is_coalescing &= !is_always_polled;
+            self.flush(&mut inner, Instant::now());
+        })
+        .await;
+    }
+}

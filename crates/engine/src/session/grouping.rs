@@ -1,0 +1,134 @@
+//! Decides how many of the pending requests form the next group.
+//!
+//! - Apply cannot pause in the middle of a group, so the replies to its reads must fit into memory together.
+//! - Changes of subscriptions end their group, because their confirmations are pushes, which follow its replies. They
+//!   share it with no write, which a full disk could reject.
+
+use quorate_commands::{Args, Command, Read, Route, State, Work, work_bytes};
+use quorate_keyspace::DbIndex;
+use quorate_resp::{Protocol, Reply, Request};
+
+use super::Session;
+use super::backend::Backend;
+use super::execute::{ArgList, GROUP_READS_MAX};
+use super::pending::{read_count, request_bytes};
+use crate::requests::group::Slot;
+
+/// The expected reply to a read in a session's first group.
+const FIRST_READ_REPLY_BYTES: usize = 16 * 1024;
+/// A reply that cannot exceed this is never measured.
+const MEASURED_BYTES_MIN: usize = 32 * 1024;
+
+/// What a group puts into the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Content {
+    /// Nothing: the reads before the first write do not fit into a group.
+    #[default]
+    Nothing,
+    Writes,
+    Subscriptions,
+}
+
+/// The next group.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Plan {
+    pub(super) content: Content,
+    pub(super) slots: usize,
+    pub(super) reads: usize,
+    pub(super) request_bytes: usize,
+    /// The expected size of the replies to its reads.
+    pub(super) reply_bytes: usize,
+}
+
+impl<B: Backend> Session<B> {
+    /// The expected replies that one group may have, and all submitted groups together before the session waits.
+    pub(super) fn reply_bytes_max(&self) -> usize {
+        let own = self.client.memory.node.reply_allowance_bytes();
+        own.min(self.backend.context().memory.group_reply_bytes_max())
+    }
+
+    /// Expects replies like those of the last group. Reads that may return a large value are measured too.
+    pub(super) fn plan_group(&self, bytes_max: usize) -> Plan {
+        let (slots, learned) = (self.pending.slots(), self.pending.read_reply_bytes());
+        let usual = learned.unwrap_or(FIRST_READ_REPLY_BYTES);
+        let small = (bytes_max / (2 * GROUP_READS_MAX)).max(MEASURED_BYTES_MIN);
+        let largest = self.backend.context().memory.largest_entry_bytes();
+        let mut may_be_large = false;
+        let unmeasured = plan(slots, bytes_max, usual, |_, _, request| {
+            may_be_large |= largest.saturating_mul(request.len()) > small;
+            if learned.is_some() { 0 } else { largest }
+        });
+        if !may_be_large {
+            return unmeasured;
+        }
+        let measured = self.backend.try_with_state(|state| {
+            plan(slots, bytes_max, usual, |db, command, request| {
+                let args: ArgList<'_> = request.args().collect();
+                let args = Args::new(&args);
+                let is_small = work_bytes(state, db, command, args) <= small;
+                if is_small { 0 } else { measure(state, db, command, args, bytes_max) }
+            })
+        });
+        measured.unwrap_or(unmeasured)
+    }
+}
+
+/// Returns whether a read costs little more than producing its reply.
+pub(super) fn is_plain_read(command: &Command) -> bool {
+    command.cost.work == Work::Accounted && !command.keys.is_empty() && !command.runs_script
+}
+
+/// Takes slots while their replies fit into `bytes_max`. `size` gives that of a [plain read](is_plain_read).
+fn plan(
+    slots: &[Slot],
+    bytes_max: usize,
+    usual_bytes: usize,
+    mut size: impl FnMut(DbIndex, &Command, &Request) -> usize,
+) -> Plan {
+    let mut size = |db, command: &Command, request: &Request| {
+        if !command.is_write() && is_plain_read(command) { size(db, command, request) } else { 0 }
+    };
+    let mut plan = Plan::default();
+    for (index, slot) in slots.iter().enumerate() {
+        let known_bytes = match (slot, plan.content) {
+            // An action belongs to the request behind it.
+            (Slot::Act(_), _) => continue,
+            (Slot::Internal(_), Content::Writes) => break,
+            (Slot::Internal(_), _) => 0,
+            (_, Content::Subscriptions) => break,
+            (Slot::Read { db, command, request, .. }, _) => size(*db, command, request),
+            (Slot::Transaction(transaction), _) => {
+                let each = transaction
+                    .commands
+                    .iter()
+                    .map(|queued| size(queued.db, queued.command, &queued.request));
+                each.fold(0, usize::saturating_add)
+            }
+            _ => 0,
+        };
+        let content = match slot {
+            Slot::Internal(_) => Content::Subscriptions,
+            _ if slot.is_logged() => Content::Writes,
+            _ => plan.content,
+        };
+        let own_bytes = known_bytes.max(read_count(slot).saturating_mul(usual_bytes));
+        let (reads, reply_bytes) =
+            (plan.reads + read_count(slot), plan.reply_bytes.saturating_add(own_bytes));
+        let fits = own_bytes == 0 || reads <= GROUP_READS_MAX && reply_bytes <= bytes_max;
+        // The first read behind a write needs no less memory anywhere else.
+        if !fits && (plan.reply_bytes > 0 || content == Content::Nothing) {
+            break;
+        }
+        let request_bytes = plan.request_bytes + request_bytes(slot);
+        plan = Plan { content, slots: index + 1, reads, request_bytes, reply_bytes };
+    }
+    plan
+}
+
+/// Returns the size of a read's reply in the present state, up to `bytes_max`.
+fn measure(state: &State, db: DbIndex, command: &Command, args: Args<'_>, bytes_max: usize) -> usize {
+    let Route::Read(run) = command.route else { return 0 };
+    let (read, mut reply) = (Read::new(state, db, state.clock), Reply::new(Protocol::Resp2));
+    let is_whole = reply.bounded(bytes_max, |reply| run(&read, args, reply)).is_some();
+    if is_whole { reply.len() } else { bytes_max }
+}

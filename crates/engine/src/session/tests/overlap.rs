@@ -1,0 +1,135 @@
+//! Requests that arrive while their connection's earlier writes commit.
+
+use std::collections::VecDeque;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use quorate_resp::Request;
+
+use super::TestClient;
+use crate::requests::group::Failure;
+use crate::session::{Admission, Flow};
+
+impl TestClient {
+    /// Passes each input to the session, with more to come. Returns false if the session waits instead of taking it.
+    async fn takes(&mut self, inputs: &[&str]) -> bool {
+        let has_input = AtomicBool::new(true);
+        for input in inputs {
+            let mut requests: VecDeque<_> =
+                input.lines().map(|line| Request::from_args(line.split(' '))).collect();
+            let execute = self.session.execute_until_input(&mut requests, Some(&has_input));
+            let Ok(flow) = tokio::time::timeout(Duration::from_secs(1), execute).await else { return false };
+            assert_eq!(flow, Flow::Continue, "{input}");
+        }
+        true
+    }
+}
+
+/// Returns a client after `setup`, whose further writes do not commit.
+async fn held(setup: &str) -> TestClient {
+    let mut client = TestClient::new();
+    client.run(setup).await;
+    client.backend().hold();
+    client
+}
+
+async fn release(client: &mut TestClient) -> String {
+    client.backend().release();
+    client.run("").await + &client.pushes()
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_of_two_connections_keep_their_order_of_arrival() {
+    let mut first = held("").await;
+    let mut second = TestClient::to(&first.backend());
+    assert!(first.takes(&["APPEND k a", "APPEND k b", "SUBSCRIBE c"]).await);
+    assert!(second.takes(&["APPEND k c", "PUBLISH c m", "GET k"]).await);
+    assert_eq!(release(&mut second).await, ":3|:1|$3|abc|");
+    assert_eq!(release(&mut first).await, ":1|:2|*3|$9|subscribe|$1|c|:1|*3|$7|message|$1|c|$1|m|");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_sees_exactly_the_earlier_writes_of_its_connection() {
+    let mut client = held("").await;
+    assert!(client.takes(&["INCR n", "GET n", "PING", "INCR n", "GET n"]).await);
+    assert_eq!(release(&mut client).await, ":1|$1|1|+PONG|:2|$1|2|");
+    assert_eq!(
+        client.backend().rounds(),
+        (1, 2),
+        "the last read arrived after its write, so it needs a read index"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn confirmations_and_messages_keep_their_places_among_replies() {
+    let mut client = held("HELLO 3").await;
+    let inputs = ["SUBSCRIBE c", "PING", "PUBLISH c m", "SUBSCRIBE c", "UNSUBSCRIBE c", "PUBLISH c m"];
+    assert!(client.takes(&inputs).await);
+    client.backend().release();
+    assert_eq!(client.pushes(), "", "they wait for the replies before them");
+    let subscribed = ">3|$9|subscribe|$1|c|:1|";
+    let expected =
+        format!("{subscribed}+PONG|:1|>3|$7|message|$1|c|$1|m|{subscribed}>3|$11|unsubscribe|$1|c|:0|:0|");
+    assert_eq!(release(&mut client).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_invalidation_never_precedes_the_value_whose_tracking_it_ends() {
+    let mut client = held("HELLO 3\nCLIENT TRACKING ON\nGET k").await;
+    assert!(client.takes(&["INCR n", "SET k 1", "GET k\nINCR n"]).await);
+    assert_eq!(release(&mut client).await, ":1|+OK|$1|1|:2|>2|$10|invalidate|*1|$1|k|");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejection_follows_the_replies_to_earlier_groups() {
+    for (rejected, expected) in [("INCR n", ":1|-MISCONF full|"), ("SUBSCRIBE c\nPING", ":1|")] {
+        let mut client = held("").await;
+        assert!(client.takes(&["INCR n"]).await);
+        client.backend().fail_next(Failure::Refused("MISCONF full".into()));
+        client.backend().release();
+        assert_eq!(client.run(rejected).await, expected);
+        assert_eq!(client.closed, rejected.starts_with("SUBSCRIBE"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_queue_is_bounded() {
+    let mut client = held("").await;
+    let write = format!("SET k {}", "v".repeat(100_000));
+    assert!(client.takes(&[write.as_str(); 10]).await);
+    assert!(client.session.room_bytes() > 1_000_000, "the connection's memory includes it");
+    assert!(!client.takes(&[&write]).await);
+    assert!(!held("").await.takes(&["INCR n"; 1024]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_decides_about_the_next_request_finishes_first() {
+    assert!(!held("").await.takes(&["ACL SETUSER default -set"]).await);
+
+    let mut client = held("").await;
+    client.backend().set_admission(Admission::OutOfMemory);
+    assert!(client.takes(&["DEL large"]).await);
+    assert!(!client.takes(&["SET k v"]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poller_returns_to_the_read_path_after_a_write() {
+    let mut client = held("").await;
+    assert!(client.takes(&["RPUSH q a", "RPOP q"]).await);
+    assert_eq!(release(&mut client).await, ":1|$1|a|");
+    assert_eq!(client.run("GET k\nRPOP q").await, "$-1|$-1|");
+    assert_eq!(client.backend().rounds().1, 2);
+}
+
+#[tokio::test]
+async fn only_large_replies_divide_a_pipeline() {
+    let mut client = TestClient::new();
+    client.backend().limit_client_bytes(8 << 20);
+    client.run(&format!("SET page {}", "p".repeat(1_000_000))).await;
+    for (read, groups) in [("STRLEN page", 1), ("GETRANGE page 0 9", 1), ("GET page", 5)] {
+        let before = client.backend().rounds().1;
+        let replies = client.run(&format!("INCR n\n{read}\n").repeat(20)).await;
+        assert!(!replies.contains('-'), "{read}");
+        assert_eq!(client.backend().rounds().1 - before, groups, "{read}");
+    }
+}
