@@ -74,6 +74,10 @@ impl Backend for Node {
         }
     }
 
+    fn is_writing_to(&self, keys: &[&[u8]]) -> bool {
+        self.inner.replication.get().is_some_and(|replication| replication.batcher.is_writing_to(keys))
+    }
+
     fn has_log_space(&self) -> bool {
         !self.inner.peers.disks.restricts()
     }

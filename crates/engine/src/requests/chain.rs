@@ -12,6 +12,8 @@ use quorate_mutations::Mutation;
 #[derive(Debug, Clone, Default)]
 pub struct ChainLink {
     position: u64,
+    /// The group is predicted to change nothing, and is logged only to keep its order.
+    pub(crate) is_no_op: bool,
     /// The position of the first group that was given up, and its error reply.
     broken: Arc<Mutex<Option<(u64, &'static str)>>>,
 }

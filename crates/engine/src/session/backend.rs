@@ -60,6 +60,11 @@ pub trait Backend: Send + Sync + 'static {
         std::future::ready(outcome)
     }
 
+    /// Returns whether a group that is submitted but not applied may write to one of these keys.
+    fn is_writing_to(&self, _keys: &[&[u8]]) -> bool {
+        false
+    }
+
     /// Returns whether the log is known to have space for every kind of write.
     fn has_log_space(&self) -> bool {
         false

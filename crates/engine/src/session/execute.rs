@@ -185,10 +185,13 @@ impl<B: Backend> Session<B> {
         let blocks = !queued && may_block(command, &request);
         let route = command.route_of(request.args());
         if self.has_outstanding() && (is_paused || blocks || !queued && self.must_wait(route)) {
-            // The replies to earlier input must not wait for a command that may be slow.
+            // The replies to earlier input must not wait for a command that may be slow. But writing them to a client
+            // that has left would end the connection before its remaining requests.
             let has_earlier_input = !self.submitted.is_empty();
             match Box::pin(self.flush()).await {
-                Flow::Continue if !self.output.is_full() && !has_earlier_input => {}
+                Flow::Continue
+                    if !self.output.is_full()
+                        && (!has_earlier_input || self.client.input_ended.load(Relaxed)) => {}
                 Flow::Continue | Flow::More => return Step::Retry(request),
                 Flow::Close => return Step::Close,
             }

@@ -10,14 +10,14 @@ use quorate_resp::{Protocol, Reply, Request};
 
 use super::Session;
 use super::backend::Backend;
-use super::execute::{ArgList, GROUP_READS_MAX};
+use super::execute::{ArgList, GROUP_READS_MAX, OUTPUT_BYTES_PAUSE};
 use super::pending::{read_count, request_bytes};
 use crate::requests::group::Slot;
 
-/// The expected reply to a read in a session's first group.
-const FIRST_READ_REPLY_BYTES: usize = 16 * 1024;
 /// A reply that cannot exceed this is never measured.
 const MEASURED_BYTES_MIN: usize = 32 * 1024;
+/// The reads that a group may have although apply holds the state, so that they cannot be measured.
+const UNMEASURED_READS_MIN: usize = 8;
 
 /// What a group puts into the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -49,14 +49,14 @@ impl<B: Backend> Session<B> {
 
     /// Expects replies like those of the last group. Reads that may return a large value are measured too.
     pub(super) fn plan_group(&self, bytes_max: usize) -> Plan {
-        let (slots, learned) = (self.pending.slots(), self.pending.read_reply_bytes());
-        let usual = learned.unwrap_or(FIRST_READ_REPLY_BYTES);
+        let slots = self.pending.slots();
+        let usual = self.pending.read_reply_bytes();
         let small = (bytes_max / (2 * GROUP_READS_MAX)).max(MEASURED_BYTES_MIN);
         let largest = self.backend.context().memory.largest_entry_bytes();
         let mut may_be_large = false;
         let unmeasured = plan(slots, bytes_max, usual, |_, _, request| {
             may_be_large |= largest.saturating_mul(request.len()) > small;
-            if learned.is_some() { 0 } else { largest }
+            0
         });
         if !may_be_large {
             return unmeasured;
@@ -65,11 +65,13 @@ impl<B: Backend> Session<B> {
             plan(slots, bytes_max, usual, |db, command, request| {
                 let args: ArgList<'_> = request.args().collect();
                 let args = Args::new(&args);
-                let is_small = work_bytes(state, db, command, args) <= small;
-                if is_small { 0 } else { measure(state, db, command, args, bytes_max) }
+                let at_most = work_bytes(state, db, command, args);
+                if at_most <= small { 0 } else { measure(state, db, command, args).unwrap_or(at_most) }
             })
         });
-        measured.unwrap_or(unmeasured)
+        measured.unwrap_or_else(|| {
+            plan(slots, bytes_max, usual, |_, _, _| largest.min(bytes_max / UNMEASURED_READS_MIN))
+        })
     }
 }
 
@@ -125,10 +127,10 @@ fn plan(
     plan
 }
 
-/// Returns the size of a read's reply in the present state, up to `bytes_max`.
-fn measure(state: &State, db: DbIndex, command: &Command, args: Args<'_>, bytes_max: usize) -> usize {
-    let Route::Read(run) = command.route else { return 0 };
+/// Returns the size of a read's reply in the present state, unless it exceeds [`OUTPUT_BYTES_PAUSE`].
+fn measure(state: &State, db: DbIndex, command: &Command, args: Args<'_>) -> Option<usize> {
+    let Route::Read(run) = command.route else { return None };
     let (read, mut reply) = (Read::new(state, db, state.clock), Reply::new(Protocol::Resp2));
-    let is_whole = reply.bounded(bytes_max, |reply| run(&read, args, reply)).is_some();
-    if is_whole { reply.len() } else { bytes_max }
+    let is_whole = reply.bounded(OUTPUT_BYTES_PAUSE, |reply| run(&read, args, reply)).is_some();
+    is_whole.then(|| reply.len())
 }

@@ -261,6 +261,10 @@ impl Backend for InMemoryBackend {
         self.apply_sent();
     }
 
+    fn is_writing_to(&self, keys: &[&[u8]]) -> bool {
+        self.batcher.is_writing_to(keys)
+    }
+
     fn has_log_space(&self) -> bool {
         true
     }

@@ -108,6 +108,23 @@ impl<B: Backend> Session<B> {
         is_hit
     }
 
+    /// Returns whether another connection has submitted a write to a key of the pending requests from `first` on. They
+    /// would overtake it on the read path.
+    pub(super) fn is_behind_write(&self, first: usize) -> bool {
+        let mut keys = ArgList::new();
+        for slot in &self.pending.slots()[first..] {
+            let Slot::Write { command, request, .. } = slot else { continue };
+            let args: ArgList<'_> = request.args().collect();
+            keys.extend(
+                quorate_commands::keys(command, Args::new(&args))
+                    .unwrap_or_default()
+                    .iter()
+                    .map(|key| args[key.index]),
+            );
+        }
+        !keys.is_empty() && self.backend.is_writing_to(&keys)
+    }
+
     /// Confirms the local state, and replies to the pending requests up to the first that changes something. Returns
     /// when they arrived.
     pub(super) async fn reply_to_no_ops(&mut self) -> Result<tokio::time::Instant, Failure> {

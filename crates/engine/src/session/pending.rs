@@ -11,6 +11,9 @@ use super::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX};
 use super::no_ops::{Backoff, Backoffs};
 use crate::requests::group::Slot;
 
+/// The expected reply to a read in a session's first group.
+const FIRST_READ_REPLY_BYTES: usize = 16 * 1024;
+
 /// The pending requests, and the predictions about them that follow from earlier groups.
 #[derive(Debug)]
 pub(super) struct Pending {
@@ -22,7 +25,7 @@ pub(super) struct Pending {
     /// The cluster time of reads that were deferred because the output is full.
     deferred_at: Option<Millis>,
     /// The expected reply to a read that joins a group, from the last such group.
-    read_reply_bytes: Option<usize>,
+    read_reply_bytes: usize,
     backoffs: Backoffs,
 }
 
@@ -35,7 +38,7 @@ impl Pending {
             has_writes: false,
             changes_settings: false,
             deferred_at: None,
-            read_reply_bytes: None,
+            read_reply_bytes: FIRST_READ_REPLY_BYTES,
             backoffs: Backoffs::default(),
         }
     }
@@ -87,13 +90,13 @@ impl Pending {
             || self.has_writes && self.reads >= GROUP_READS_MAX
     }
 
-    pub(super) fn read_reply_bytes(&self) -> Option<usize> {
+    pub(super) fn read_reply_bytes(&self) -> usize {
         self.read_reply_bytes
     }
 
     /// Records the size of the replies to a group with this many reads, as the expectation for the next group.
     pub(super) fn record_reply_bytes(&mut self, bytes: usize, reads: usize) {
-        self.read_reply_bytes = bytes.checked_div(reads).or(self.read_reply_bytes);
+        self.read_reply_bytes = bytes.checked_div(reads).unwrap_or(self.read_reply_bytes);
     }
 
     /// Returns the backoff of no-op predictions for a slot, if that is a write.

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::grouping::Plan;
 use super::unavailable::FallbackReply;
+use super::{GROUP_BYTES_MAX, GROUP_READS_MAX};
 use crate::clients::memory::Charge;
 use crate::clients::request_stats::ClassCounts;
 use crate::requests::chain::ChainLink;
@@ -50,6 +51,7 @@ pub(super) struct Submitted {
     next_link: ChainLink,
     held_bytes: usize,
     reply_bytes: usize,
+    reads: usize,
     completed: u64,
     has_unsent: bool,
 }
@@ -69,9 +71,11 @@ impl Submitted {
         self.held_bytes
     }
 
-    /// The expected size of their replies.
-    pub(super) fn reply_bytes(&self) -> usize {
-        self.reply_bytes
+    /// Whether the groups have together reached the limits of one group, or `bytes_max` in requests or expected replies.
+    pub(super) fn is_full(&self, bytes_max: usize) -> bool {
+        self.held_bytes >= GROUP_BYTES_MAX.min(bytes_max)
+            || self.reply_bytes >= bytes_max
+            || self.reads >= GROUP_READS_MAX
     }
 
     /// The number of groups that have ever left the queue.
@@ -84,16 +88,18 @@ impl Submitted {
         !self.is_empty() && self.next_link.earlier_error().is_some()
     }
 
-    pub(super) fn next_link(&mut self) -> ChainLink {
+    pub(super) fn next_link(&mut self, is_no_op: bool) -> ChainLink {
         if self.is_empty() && self.next_link.earlier_error().is_some() {
             self.next_link = ChainLink::default();
         }
+        self.next_link.is_no_op = is_no_op;
         self.next_link.advance()
     }
 
     pub(super) fn push(&mut self, group: SubmittedGroup, receipt: Receipt) {
         self.held_bytes += group.held_bytes();
         self.reply_bytes += group.plan.reply_bytes;
+        self.reads += group.plan.reads;
         self.has_unsent = true;
         self.groups.push_back((group, receipt));
     }
@@ -119,6 +125,7 @@ impl Submitted {
         let outcome = ready!(Pin::new(receipt).poll(context)).unwrap_or(Err(Failure::Unknown));
         self.held_bytes -= group.held_bytes();
         self.reply_bytes -= group.plan.reply_bytes;
+        self.reads -= group.plan.reads;
         self.completed += 1;
         Poll::Ready(self.groups.pop_front().map(|(group, _)| (group, outcome)))
     }

@@ -131,6 +131,8 @@ impl<B: Backend> Session<B> {
         adds: bool,
         args: Args<'_>,
     ) -> Result<(), Error> {
+        // Even a confirmation without a change must follow the messages of earlier writes.
+        let needs_position = self.subscriptions.listens() && self.has_outstanding_writes();
         let (protocol, notifications) = (self.protocol(), &self.backend.context().notifications);
         let own = self.subscriptions.0.get_or_insert_with(|| Subscriber::new(self.client.id, notifications));
         let (names, confirmation) = apply_change(own, kind, adds, args, protocol);
@@ -140,7 +142,7 @@ impl<B: Backend> Session<B> {
             own.undo(change);
             return Err(Error::text(error));
         }
-        if change.names.is_empty() {
+        if change.names.is_empty() && !needs_position {
             self.pending.push(Slot::Ready(change.confirmation));
         } else {
             change

@@ -21,11 +21,8 @@ use super::backend::{Admission, Backend, ReadMode};
 use super::grouping::{Content, Plan, is_plain_read};
 use super::submitted::{Submitted, SubmittedGroup};
 use super::unavailable::fallback_replies;
-use super::{COUNTED_CHUNK_BYTES_MIN, Flow, GROUP_BYTES_MAX, Session};
+use super::{COUNTED_CHUNK_BYTES_MIN, Flow, Session};
 use crate::requests::group::{Failure, RequestGroup, count_classes};
-
-/// The memory that a connection's submitted groups may hold, or less if memory is short.
-const SUBMITTED_BYTES_MAX: usize = GROUP_BYTES_MAX;
 
 impl<B: Backend> Session<B> {
     /// Returns whether requests may go ahead without the outcome of earlier ones. Near a limit, a deletion decides
@@ -61,7 +58,8 @@ impl<B: Backend> Session<B> {
         let (leading, bytes_max) = (self.pending.leading_len(), self.reply_bytes_max());
         let is_no_op = self.predicts_no_ops(leading);
         // A submitted write can change the prediction. But logged no-ops must not keep all later ones in the log.
-        let skips_log = is_no_op && self.submitted.groups().all(|group| group.is_no_op);
+        let skips_log =
+            is_no_op && self.submitted.groups().all(|group| group.is_no_op) && !self.is_behind_write(leading);
         let mut plan = self.plan_group(bytes_max);
         let is_first = leading == 0 && self.submitted.is_empty();
         if skips_log || !is_first && !(self.may_overlap() && self.may_join(leading, plan)) {
@@ -75,8 +73,7 @@ impl<B: Backend> Session<B> {
         if self.submit(plan, is_no_op && !skips_log).await == Flow::Close {
             return Flow::Close;
         }
-        let held_bytes_max = SUBMITTED_BYTES_MAX.min(bytes_max);
-        self.collect(|queue| queue.held_bytes() >= held_bytes_max || queue.reply_bytes() >= bytes_max).await
+        self.collect(|queue| queue.is_full(bytes_max)).await
     }
 
     /// Returns whether the slots before the first write join its group. That saves the write a wait for the submitted
@@ -133,7 +130,7 @@ impl<B: Backend> Session<B> {
         };
         // A change of subscriptions overwrites nothing, so the rules for a client's late writes do not apply.
         let client = slots.iter().any(|slot| slot.command().is_some()).then(|| self.client.handle());
-        match self.backend.submit(RequestGroup { client, slots }, self.submitted.next_link()).await {
+        match self.backend.submit(RequestGroup { client, slots }, self.submitted.next_link(is_no_op)).await {
             Ok(receipt) => self.submitted.push(group, receipt),
             Err(failure) => {
                 let flow = Box::pin(self.collect(|_| true)).await;

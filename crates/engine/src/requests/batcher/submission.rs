@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_commands::Flag;
 use quorate_mutations::Mutation;
 use quorate_resp::Request;
 use tokio::time::Instant;
@@ -10,11 +11,13 @@ use tokio::time::Instant;
 use super::{Batcher, Inner, OVERLOADED, PendingGroup, TOO_LARGE, TOO_LARGE_FOR_DISK};
 use crate::clients::presence::WAIT_MIN;
 use crate::requests::chain::ChainLink;
-use crate::requests::coalesce;
 use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
+use crate::requests::{coalesce, disk_admission};
 
 /// How long a write that has waited out a stall lets its connection look for the end of its input.
 pub(super) const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(5);
+/// The most arguments that [`Batcher::is_writing_to`] compares with a key.
+const COMPARED_ARGUMENTS_MAX: usize = 2048;
 
 impl Batcher {
     /// Queues a group, and returns its replies once this node has applied it.
@@ -98,6 +101,20 @@ impl Batcher {
         if inner.queued_bytes >= self.limits.batch_bytes_eager {
             self.flush(inner, Instant::now());
         }
+    }
+
+    /// Returns whether a queued or sent write may change one of these keys: it has the key among its arguments, it is a
+    /// flush, or there are too many to compare.
+    pub(crate) fn is_writing_to(&self, keys: &[&[u8]]) -> bool {
+        let (inner, mut compared) = (self.lock(), 0);
+        let groups = inner.in_flight.iter().flat_map(|open| &open.groups).chain(&inner.queued);
+        let real = groups.filter(|pending| !pending.link.is_no_op);
+        real.flat_map(|pending| disk_admission::writes(&pending.group.slots)).any(|(_, command, request)| {
+            compared += request.len();
+            compared > COMPARED_ARGUMENTS_MAX
+                || command.keys.is_empty() && command.flags.has(Flag::Write)
+                || request.args().skip(1).any(|argument| keys.contains(&argument))
+        })
     }
 
     /// Lets all ready tasks submit, and then sends what the limits allow. Those tasks leave that to a caller that

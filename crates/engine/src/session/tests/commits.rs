@@ -37,7 +37,7 @@ fn all_commands() -> impl Iterator<Item = &'static Command> {
 /// it. A data command checks its arguments only when it runs, so any will do.
 async fn shares_an_entry(command: &Command, before: &str, after: &str) -> bool {
     let mut client = TestClient::new();
-    client.run("ACL SETUSER app on >secret ~0* &0* +@all -shutdown\nHELLO 3 AUTH app secret").await;
+    client.run("ACL SETUSER app on >secret ~0* &0 +@all -shutdown\nHELLO 3 AUTH app secret").await;
     let name = command.full_name().replace('|', " ");
     let arguments = " 0".repeat(command.arity.unsigned_abs() as usize - name.split(' ').count());
     let entries = client.backend().entries();

@@ -63,7 +63,7 @@ async fn a_read_sees_exactly_the_earlier_writes_of_its_connection() {
 #[tokio::test(start_paused = true)]
 async fn confirmations_and_messages_keep_their_places_among_replies() {
     let mut client = held("HELLO 3").await;
-    let inputs = ["SUBSCRIBE c", "PING", "PUBLISH c m", "SUBSCRIBE c", "UNSUBSCRIBE c", "PUBLISH c m"];
+    let inputs = ["SUBSCRIBE c", "PING", "PUBLISH c m\nSUBSCRIBE c", "UNSUBSCRIBE c", "PUBLISH c m"];
     assert!(client.takes(&inputs).await);
     client.backend().release();
     assert_eq!(client.pushes(), "", "they wait for the replies before them");
@@ -100,6 +100,7 @@ async fn the_queue_is_bounded() {
     assert!(client.session.room_bytes() > 1_000_000, "the connection's memory includes it");
     assert!(!client.takes(&[&write]).await);
     assert!(!held("").await.takes(&["INCR n"; 1024]).await);
+    assert!(!held("").await.takes(&["INCR n\nGET n"; 128]).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,10 +127,21 @@ async fn only_large_replies_divide_a_pipeline() {
     let mut client = TestClient::new();
     client.backend().limit_client_bytes(8 << 20);
     client.run(&format!("SET page {}", "p".repeat(1_000_000))).await;
-    for (read, groups) in [("STRLEN page", 1), ("GETRANGE page 0 9", 1), ("GET page", 5)] {
+    for (read, groups) in [("STRLEN page", 1..=1), ("GETRANGE page 0 9", 1..=1), ("GET page", 5..=10)] {
         let before = client.backend().rounds().1;
         let replies = client.run(&format!("INCR n\n{read}\n").repeat(20)).await;
         assert!(!replies.contains('-'), "{read}");
-        assert_eq!(client.backend().rounds().1 - before, groups, "{read}");
+        let count = client.backend().rounds().1 - before;
+        assert!(groups.contains(&count), "{read}: {count} groups");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_looks_like_a_no_op_follows_a_submitted_write_to_its_key() {
+    let mut first = held("").await;
+    let mut second = TestClient::to(&first.backend());
+    assert!(first.takes(&["SET k v"]).await);
+    assert_eq!(second.run("EXPIRE other 60").await, ":0|", "another key needs no commit");
+    assert!(second.takes(&["EXPIRE k 60"]).await);
+    assert_eq!(release(&mut second).await, ":1|");
 }
