@@ -16,6 +16,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from harness import Client
+from harness.users import LOGIN
 from workloads import BACKGROUND_RATE
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -23,6 +24,8 @@ ROOT = HERE.parents[1]
 PACKAGES = pathlib.Path(os.environ.get("QUORATE_CACHE", ROOT / "target")) / "bench-applications"
 WARM_UP = 0.1
 CONTENDERS = 8
+# The exit status of celery_tasks.py.
+MISSED_RESULT = 3
 CACHED_KEYS = 5000
 BACKLOG_JOBS_PER_SECOND = 2500
 SESSIONS, SESSION_BYTES, REQUESTS_PER_CHANGE = 1000, 512, 10
@@ -36,6 +39,9 @@ class Application:
     port: int
     other: int
     seconds: float
+    # Whether `program` logs in as the restricted user.
+    logs_in: bool = False
+    has_missed_result: bool = False
 
     def run(self, name: str) -> list[float]:
         method, *arguments = name.split()
@@ -182,10 +188,19 @@ class Application:
     def celery(self) -> list[float]:
         packages = ("celery>=5.4", "packaging", "redis>=5")
         subprocess.run([ROOT / "tests/python-packages", PACKAGES / "venv", *packages], check=True)
-        return self.program(PACKAGES / "venv/bin/python", "-B", HERE / "celery_tasks.py")
+        try:
+            return self.program(PACKAGES / "venv/bin/python", "-B", HERE / "celery_tasks.py")
+        except subprocess.CalledProcessError as error:
+            if error.returncode != MISSED_RESULT:
+                raise
+            self.has_missed_result = True
+            return list(json.loads(error.output))
+
+    def ioredis(self, *arguments: str) -> list[float]:
+        return self.program("node", with_modules("ioredis_requests.mjs"), *arguments)
 
     def bullmq(self, concurrency: str) -> list[float]:
-        return self.program("node", with_bullmq("bullmq_jobs.mjs"), concurrency)
+        return self.program("node", with_modules("bullmq_jobs.mjs"), concurrency)
 
     def bullmq_backlog(self) -> list[float]:
         """The number of jobs is fixed, so `seconds` becomes the time that they took."""
@@ -196,20 +211,21 @@ class Application:
         return waits
 
     def program(self, *command: object) -> list[float]:
-        return latencies_from(*command, self.port, self.other, self.seconds)
+        return latencies_from(*command, self.port, self.other, self.seconds, **(LOGIN if self.logs_in else {}))
 
 
-def latencies_from(*command: object) -> list[float]:
-    latencies: list[float] = json.loads(subprocess.check_output([str(part) for part in command]))
+def latencies_from(*command: object, **variables: str) -> list[float]:
+    latencies: list[float] = json.loads(subprocess.check_output(list(map(str, command)), env=os.environ | variables))
     return latencies
 
 
-def with_bullmq(script: str) -> str:
-    """Installs BullMQ, and returns a copy of the script beside it, where Node looks for modules."""
+def with_modules(script: str) -> str:
+    """Installs BullMQ and ioredis, and returns a copy of the script beside them, where Node looks for modules."""
     if not (PACKAGES / "node_modules/bullmq").is_dir():
-        subprocess.run(["npm", "install", "--prefix", PACKAGES, "--silent", "--no-audit", "bullmq@5"], check=True)
+        modules = ("bullmq@5", "ioredis@5")
+        subprocess.run(["npm", "install", "--prefix", PACKAGES, "--silent", "--no-audit", *modules], check=True)
     return str(shutil.copy(HERE / script, PACKAGES))
 
 
 def backlog(action: str, port: int, jobs: int) -> list[float]:
-    return latencies_from("node", with_bullmq("bullmq_backlog.mjs"), action, port, jobs)
+    return latencies_from("node", with_modules("bullmq_backlog.mjs"), action, port, jobs)

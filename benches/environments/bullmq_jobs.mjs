@@ -7,9 +7,10 @@ import { Queue, Worker } from "bullmq";
 const WARM_UP_MS = 200;
 
 const [concurrency, port, workerPort, seconds] = process.argv.slice(2).map(Number);
-const connection = (port) => ({ host: "127.0.0.1", port, db: 2, maxRetriesPerRequest: null });
-const queue = new Queue("bench", { connection: connection(port) });
-const worker = new Worker("bench", async () => {}, { connection: connection(workerPort), concurrency });
+const { APP_USER: username, APP_PASSWORD: password } = process.env;
+const connection = (port) => ({ host: "127.0.0.1", port, db: 2, username, password, maxRetriesPerRequest: null });
+const queue = new Queue("bench", { prefix: "app", connection: connection(port) });
+const worker = new Worker("bench", async () => {}, { prefix: "app", connection: connection(workerPort), concurrency });
 const waiting = new Map();
 worker.on("completed", (job) => waiting.get(job.id)?.());
 await Promise.all([queue.waitUntilReady(), worker.waitUntilReady()]);

@@ -3,11 +3,11 @@
 import statistics
 from typing import TypedDict
 
-from conditions import ENVIRONMENTS
 from servers import rounded, spread, table
-from workloads import SERVERS, WORKLOADS
+from workloads import ENVIRONMENTS, POOL, SERVERS, SHARED, WORKLOADS
 
 # One run: `rate` in ops/s, `p50` and `p99` in µs. Runs at level `memory` add `entries` and `memory_commits`.
+# A run in which Celery missed a result adds `missed_results`.
 Sample = dict[str, float]
 
 QUANTITIES = {"rate": "ops/s", "p50": "p50 µs", "p99": "p99 µs"}
@@ -33,6 +33,16 @@ def cell(samples: dict[str, list[Sample]], server: str, baseline: str, quantity:
     return spread([ours / theirs[quantity] for ours, theirs in zip(values, samples[baseline], strict=True)], "×")
 
 
+def sharing_rows(samples: dict[str, dict[str, list[Sample]]], servers: list[str]) -> list[list[str]]:
+    """Each server's write latency on a shared connection, relative to its own on a pool in the same round."""
+    rows = []
+    for name, shared in samples.items():
+        if name.endswith(SHARED) and (pool := samples.get(name.removesuffix(SHARED) + POOL)):
+            cells = [cell({SHARED: shared[server], POOL: pool[server]}, SHARED, POOL, "p50") for server in servers]
+            rows.append([f"{name} ÷ pool of the same server, p50", *cells])
+    return rows
+
+
 def total(results: Results, counter: str) -> float:
     return sum(sample[counter] for of in results["samples"].values() for sample in of.get("memory", []))
 
@@ -46,6 +56,7 @@ def section(name: str, results: Results, quantities: list[str]) -> str:
         if (of := samples.get(each.name))
         for quantity in quantities or [each.quantity]
     ]
+    rows += sharing_rows(samples, servers)
     round_trip, fsync = (rounded(statistics.median(results[probe])) for probe in ("round_trip_us", "fsync_us"))
     facts = f"Measured: round trip {round_trip} µs, fsync {fsync} µs."
     if entries := total(results, "entries"):

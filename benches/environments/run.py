@@ -5,6 +5,7 @@
     slow-disk    loopback, and each fsync 2 ms slower
     data-centre  0.2 ms round trip, 1 ms fsync
     three-zones  1 ms round trip, 2 ms fsync
+    production   loopback, and the production profile of docs/testing.md; Redis gets its user and its 2 ms fsync
 
 In each environment, these servers run side by side and are measured in turn, with `quorate bench` and with applications:
 
@@ -14,10 +15,10 @@ In each environment, these servers run side by side and are measured in turn, wi
     before         like disk, with the binary given by --before; skips the NodeAPI profiles
     before-memory  like memory, with that binary
 
-Prints a table per environment. The default run takes about 20 minutes. It fails if a
-server bypasses the emulated latency, or if level `memory` commits nothing from memory. Needs redis-server, a C
-compiler, 250 ports from --port, and a temporary directory (TMPDIR) on a real disk. Installs Celery, and BullMQ with
-npm, into QUORATE_CACHE or `target`.
+Prints a table per environment. The default run takes about 40 minutes. It fails if a server bypasses the emulated
+latency, if level `memory` commits nothing from memory, or if Celery misses a result with the binary under test. Needs
+redis-server, a C compiler, 3050 ports from --port, and a temporary directory (TMPDIR) on a real disk. Installs Celery,
+and BullMQ and ioredis with npm, into QUORATE_CACHE or `target`.
 """
 
 import argparse
@@ -32,16 +33,19 @@ from dataclasses import dataclass
 sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
 from applications import Application
 from awake import cpus_awake
-from conditions import ENVIRONMENTS, Conditions
-from harness import Cluster, call
+from conditions import Conditions
+from harness import UNAVAILABLE, Cluster, Servers, call, until
+from harness.production import ProductionCluster
+from harness.users import PASSWORD, USER, recommended_users
 from report import QUANTITIES, Results, Sample, render, total
 from servers import Testbed, bench
-from workloads import BACKGROUND_RATE, KEYS, SERVERS, WORKLOADS, Workload
+from workloads import BACKGROUND_RATE, ENVIRONMENTS, KEYS, PRODUCTION, SERVERS, WORKLOADS, Workload
 
 # At level `memory`, the first writes after a pause are committed from disk.
 WARM_UP_MS = 100
 # Enough to reach the background rate in the slowest environment.
 BACKGROUND_CONNECTIONS = 8
+NO_REQUEST = "no request completed, which counts as one request that took the whole run"
 
 
 @dataclass
@@ -54,6 +58,7 @@ class Contender:
     other: int = 0
     # None for Redis.
     cluster: Cluster | None = None
+    has_users: bool = False
 
     def find_leader(self) -> bool:
         """Updates the ports, and returns whether the leader has changed."""
@@ -75,13 +80,18 @@ class Contender:
     def counters(self) -> Sample:
         if self.name != "memory":
             return {}
-        lines = call(self.leader, "INFO", "quorate").decode().splitlines()
+        with next(node for node in self.cluster if node.port == self.leader).client() as client:
+            lines = client("INFO", "quorate").decode().splitlines()
         info = dict(line.split(":", 1) for line in lines if ":" in line)
         return {"entries": int(info["quorate_log_last"]), "memory_commits": int(info["quorate_memory_commits"])}
 
 
+def first_port(name: str, options: argparse.Namespace) -> int:
+    return options.port + 10 * list(SERVERS).index(name)
+
+
 def start(name: str, conditions: Conditions, options: argparse.Namespace) -> Contender:
-    port = options.port + 10 * list(SERVERS).index(name)
+    port = first_port(name, options)
     if name == "redis":
         conditions.servers.replicated(port, "everysec", conditions.offset)
         conditions.check_relayed([port])
@@ -93,6 +103,36 @@ def start(name: str, conditions: Conditions, options: argparse.Namespace) -> Con
         contender.find_leader()
     bench(options.quorate, contender.leader, "--prefill", "--keys", str(KEYS), "-n", "1")
     return contender
+
+
+def start_production(name: str, conditions: Conditions, options: argparse.Namespace) -> Contender:
+    if name == "redis":
+        contender = start(name, conditions, options)
+        check_fsync_delay(contender, conditions, options.quorate)
+        call(contender.leader, "ACL", "SETUSER", USER, f">{PASSWORD}", *recommended_users()[USER])
+    else:
+        # The profile has its own volumes and slow fsync, and checks them.
+        servers = conditions.servers.cleanup.enter_context(Servers())
+        binary = pathlib.Path(options.before if name.startswith("before") else options.quorate).resolve()
+        settings = ["roles=any", *(["read-mode=lease"] if name.endswith("memory") else [])]
+        cluster = ProductionCluster(servers, binary, first_port(name, options), *settings)
+        if name.endswith("memory"):
+            with cluster[1].client() as admin:
+                until("level memory", lambda: admin("CONFIG", "SET", "acknowledge", "memory"), retry=UNAVAILABLE)
+        contender = Contender(name, cluster=cluster)
+        contender.find_leader()
+    contender.has_users = True
+    return contender
+
+
+def start_all(environment: str, conditions: Conditions, options: argparse.Namespace) -> list[Contender]:
+    if environment == PRODUCTION:
+        return [start_production(server, conditions, options) for server in options.servers]
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        contenders = list(threads.map(lambda server: start(server, conditions, options), options.servers))
+    for contender in contenders:
+        check_fsync_delay(contender, conditions, options.quorate)
+    return contenders
 
 
 def check_fsync_delay(contender: Contender, conditions: Conditions, quorate: str) -> None:
@@ -109,13 +149,22 @@ def check_fsync_delay(contender: Contender, conditions: Conditions, quorate: str
         sys.exit(f"{contender.name}: a durable write took {fastest:.0f} µs: expected at least {floor} µs")
 
 
-def measure_application(contender: Contender, workload: Workload, relay_offset: int, seconds: float) -> Sample:
+def measure_application(
+    contender: Contender, workload: Workload, relay_offset: int, seconds: float
+) -> tuple[Sample, list[str]]:
     before = contender.counters()
-    application = Application(contender.port(workload.client, relay_offset), contender.other, seconds)
+    application = Application(
+        contender.port(workload.client, relay_offset), contender.other, seconds, contender.has_users
+    )
     latencies = sorted(application.run(workload.options))
+    latencies, warnings = (latencies, []) if latencies else ([seconds], [NO_REQUEST])
     p50, p99 = statistics.median(latencies), latencies[len(latencies) * 99 // 100]
     sample = {"rate": len(latencies) / application.seconds, "p50": p50 * 1e6, "p99": p99 * 1e6}
-    return sample | {name: count - before[name] for name, count in contender.counters().items()}
+    sample |= {name: count - before[name] for name, count in contender.counters().items()}
+    if application.has_missed_result:
+        sample["missed_results"] = 1
+        warnings.append("the message of a result never arrived")
+    return sample, warnings
 
 
 def measure(
@@ -123,7 +172,7 @@ def measure(
 ) -> tuple[Sample, list[str]]:
     """One run in the round of this number, and its warnings."""
     if workload.is_application():
-        return measure_application(contender, workload, conditions.offset, options.seconds), []
+        return measure_application(contender, workload, conditions.offset, options.seconds)
     # A profile has a fixed rate, opens up to 300 connections, and starts from empty keys in each round.
     factor = 2 if workload.is_profile() else 1
     duration = round(options.seconds * 1000)
@@ -145,20 +194,17 @@ def measure(
     if result["ok"]:
         sample = {"rate": result["per_second"], **{name: result["delays"][name] * 1e3 for name in ("p50", "p99")}}
     else:
-        warnings.append("no request completed, which counts as one request that took the whole run")
+        warnings.append(NO_REQUEST)
         sample = {"rate": 1e3 / duration, "p50": duration * 1e3, "p99": duration * 1e3}
     sample |= {name: count - before[name] for name, count in contender.counters().items()}
-    return sample, [f"{SERVERS[contender.name]}, {workload.name}, round {number + 1}: {each}" for each in warnings]
+    return sample, warnings
 
 
 def run_environment(name: str, workloads: list[Workload], options: argparse.Namespace) -> Results:
     results = Results(round_trip_us=[], fsync_us=[], samples={each.name: {} for each in workloads}, warnings=[])
     with Testbed() as servers:
         conditions = Conditions(servers, ENVIRONMENTS[name], options.port)
-        with concurrent.futures.ThreadPoolExecutor() as threads:
-            contenders = list(threads.map(lambda server: start(server, conditions, options), options.servers))
-        for contender in contenders:
-            check_fsync_delay(contender, conditions, options.quorate)
+        contenders = start_all(name, conditions, options)
         for number in range(options.rounds):
             print(f"{name}: round {number + 1} of {options.rounds}", file=sys.stderr)
             results["round_trip_us"].append(conditions.round_trip_us())
@@ -170,7 +216,8 @@ def run_environment(name: str, workloads: list[Workload], options: argparse.Name
                     if contender.name != "before" or not workload.is_profile():
                         sample, warnings = measure(contender, workload, number, conditions, options)
                         results["samples"][workload.name].setdefault(contender.name, []).append(sample)
-                        results["warnings"] += warnings
+                        where = f"{SERVERS[contender.name]}, {workload.name}, round {number + 1}"
+                        results["warnings"] += [f"{where}: {each}" for each in warnings]
             for contender in contenders:
                 if contender.find_leader():
                     results["warnings"].append(f"{SERVERS[contender.name]}, round {number + 1}: the leader changed")
@@ -184,7 +231,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--environments", nargs="+", choices=ENVIRONMENTS, default=list(ENVIRONMENTS))
     parser.add_argument("--servers", nargs="+", choices=SERVERS, default=["redis", "disk", "memory"])
     parser.add_argument("--only", nargs="+", default=[""], metavar="TEXT", help="workloads whose name contains one")
-    parser.add_argument("--full", action="store_true", help="run every workload in every environment")
+    parser.add_argument("--full", action="store_true", help="run every workload wherever it can run")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=2, help="per run")
     parser.add_argument("--quantities", nargs="+", choices=QUANTITIES, default=[], help="default: one per workload")
@@ -211,9 +258,10 @@ def main() -> None:
         print(render(run, options.quantities))
         return
     selected = [each for each in WORKLOADS if any(text in each.name for text in options.only)]
-    with contextlib.nullcontext() if options.let_idle else cpus_awake():
-        for name in options.environments:
-            if workloads := [each for each in selected if options.full or name in each.environments]:
+    for name in options.environments:
+        # The profile's nodes have their own sessions, and Linux would give the busy loops as much CPU as a node.
+        with contextlib.nullcontext() if options.let_idle or name == PRODUCTION else cpus_awake():
+            if workloads := [each for each in selected if each.runs_in(name, options.full)]:
                 run[name] = run_environment(name, workloads, options)
                 if options.save:
                     options.save.write_text(json.dumps(run, indent=1))
@@ -224,6 +272,9 @@ def main() -> None:
         # An idle cluster also appends an entry now and then.
         if total(results, "entries") > 100 and not total(results, "memory_commits"):
             sys.exit(f"{name}: level `memory` committed no entry from memory")
+        tested = (of.get(server, []) for of in results["samples"].values() for server in ("disk", "memory"))
+        if any("missed_results" in sample for samples in tested for sample in samples):
+            sys.exit(f"{name}: Celery missed a result")
 
 
 main()

@@ -2,6 +2,9 @@
 
 from dataclasses import dataclass
 
+import conditions
+from harness.production import FSYNC_MS
+
 # The column title of each server.
 SERVERS = {
     "redis": "HA Redis",
@@ -15,6 +18,13 @@ BACKGROUND_RATE = 1000
 
 NETWORKS = ("data-centre", "three-zones")
 EVERYWHERE = ("local", "slow-disk", *NETWORKS)
+# Only workloads that can log in run in this environment.
+PRODUCTION = "production"
+ENVIRONMENTS = conditions.ENVIRONMENTS | {
+    PRODUCTION: conditions.Environment("Production profile", fsync_min_us=1000 * FSYNC_MS)
+}
+DEPLOYED = (PRODUCTION, "three-zones")
+SHARED, POOL = ", shared", ", pool"
 
 
 @dataclass(frozen=True)
@@ -34,6 +44,9 @@ class Workload:
     # What the report shows: `p50` or `rate`.
     quantity: str = "p50"
 
+    def runs_in(self, environment: str, is_full: bool) -> bool:
+        return environment in self.environments or (is_full and environment != PRODUCTION)
+
     def is_application(self) -> bool:
         return not self.options.startswith("--")
 
@@ -47,8 +60,15 @@ def concurrent(command: str, connections: int, environments: tuple[str, ...]) ->
     return Workload(name, f"--mix {command.lower()} -c {connections}", environments, quantity=quantity)
 
 
-def application(name: str, program: str, quantity: str = "p50") -> Workload:
-    return Workload(name, program, ("local",), "reader", quantity=quantity)
+def application(name: str, program: str, quantity: str = "p50", also: tuple[str, ...] = ()) -> Workload:
+    return Workload(name, program, ("local", *also), "reader", quantity=quantity)
+
+
+def shared_and_pooled(name: str, program: str, pause_ms: int = 0) -> list[Workload]:
+    return [
+        Workload(f"ioredis {name}{suffix}", f"ioredis {program} {sharing} {pause_ms}", DEPLOYED, "reader")
+        for suffix, sharing in ((SHARED, "shared"), (POOL, "pool"))
+    ]
 
 
 WORKLOADS = [
@@ -76,8 +96,12 @@ WORKLOADS = [
     application("rate limiter", "rate_limiter"),
     application("session store", "session_store"),
     application("lock with 8 contenders", "lock", "rate"),
-    application("Celery task", "celery"),
-    application("BullMQ job", "bullmq 1"),
-    application("50 BullMQ jobs at a time", "bullmq 50", "rate"),
+    application("Celery task", "celery", also=DEPLOYED),
+    application("BullMQ job", "bullmq 1", also=DEPLOYED),
+    application("50 BullMQ jobs at a time", "bullmq 50", "rate", also=DEPLOYED),
     application("BullMQ backlog", "bullmq_backlog", "rate"),
+    *shared_and_pooled("sessions", "sessions"),
+    *shared_and_pooled("MULTI limiter", "limiter"),
+    *shared_and_pooled("paced sessions", "sessions", pause_ms=100),
+    *shared_and_pooled("paced MULTI limiter", "limiter", pause_ms=100),
 ]
