@@ -16,6 +16,7 @@ import redis
 from programs import LOGIN, PORTS, WORK, Kills, count, expect, fail, until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+BURSTS, BURST_TASKS = 2, 100
 
 
 def start_worker(name, port):
@@ -50,6 +51,17 @@ def main():
             worker.wait(60)
 
 
+def result_after_burst(through):
+    """Celery waits for no confirmation, so this task's SUBSCRIBE is behind an UNSUBSCRIBE for each task of the burst."""
+    burst = through.app.ResultSet([through.echo.delay(number) for number in range(BURST_TASKS)])
+    # Unlike `ready`, this does not unsubscribe.
+    backend = through.app.backend
+    until("a burst has run", lambda: all(backend.mget([backend.get_key_for_task(each.id) for each in burst])))
+    expect("results of a burst", list(range(BURST_TASKS)), burst.get(timeout=30))
+    # `get` first looks for a stored result, so the task must outlast that.
+    expect("result of a task after a burst", "last", through.echo.delay("last", 0.1).get(timeout=30))
+
+
 def run(workers):
     tasks = [client(port) for port in PORTS]
     killed, tasks_min = Kills(), count(1_000, 10_000)
@@ -78,6 +90,9 @@ def run(workers):
         expect(f"error of {number}", "TypeError", type(result.get(timeout=90, propagate=False)).__name__)
     for result in chords:
         expect("sum of a group", sum(n * n for n in range(1, 21)), result.get(timeout=90))
+
+    for number in range(BURSTS):
+        result_after_burst(tasks[number % 2])
 
     for name, worker in workers.items():
         expect(f"end of worker {name}", None, worker.poll())

@@ -1,6 +1,7 @@
 """The tasks of the Celery check, and how its workers and its client reach the cluster."""
 
 import os
+import time
 
 import redis
 from celery import Celery
@@ -38,6 +39,12 @@ def third_time(self, number):
     if counts.hincrby(RUNS, f"third:{number}", 1) < 3:
         raise self.retry(countdown=0.2)
     return number
+
+
+@app.task
+def echo(value, seconds=0):
+    time.sleep(seconds)
+    return value
 
 
 @app.task
