@@ -179,11 +179,7 @@ class Pipeline:
     has_notifications: bool
 
     def all_steps(self) -> list[Step]:
-        words = {word for step in self.steps for command in step.commands for word in command}
-        listens = words & {"SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "TRACKING"}
-        # QUIT and a protocol error discard Quorate's unsent pushes. A change of subscriptions sends them.
-        flush = [Step([["UNSUBSCRIBE", "app:none"]], {})] if listens and not self.ending.is_half_close() else []
-        return [self.login, *self.steps, *flush]
+        return [self.login, *self.steps]
 
 
 class Generator:
