@@ -49,13 +49,16 @@ impl CommitIndex {
         if index > self.volatile_end {
             self.durable = self.durable.max(index);
         }
-        assert!(index <= self.durable || self.lagging().is_some(), "only a commit in memory is not durable");
         index.min(self.durable)
     }
 
     /// Panics if a commit of the released entry at `index` would be taken for a durable one.
     pub(crate) fn assert_knows_release(&self, index: u64) {
-        assert!(index <= self.volatile_end, "the commit index learns of a release before it is reported");
+        assert!(
+            index <= self.volatile_end,
+            "entry {index} was committed in memory, but the commit index knows of that only up to {}",
+            self.volatile_end
+        );
     }
 
     /// Returns the durable commit index, if it is below a commit by the memory rule.

@@ -73,11 +73,16 @@ impl Marker {
     }
 
     fn assert_invariants(&self) {
-        assert!(self.is_present || !self.is_kept(), "a node in doubt keeps its marker");
+        assert!(self.is_present || !self.is_kept(), "the marker is missing in the state {:?}", self.doubt);
         if self.doubt == Doubt::Sure {
-            assert_eq!(self.forced, None, "only a node in doubt names a forced election");
+            assert_eq!(self.forced, None, "a node that is not in doubt names a forced election");
         } else {
-            assert!(self.stored_forced <= self.forced, "a node in doubt forgets no forced election");
+            assert!(
+                self.stored_forced <= self.forced,
+                "the forced election {:?} is older than the stored one, {:?}",
+                self.forced,
+                self.stored_forced
+            );
         }
     }
 
@@ -104,7 +109,11 @@ impl Marker {
         }
         self.assert_invariants();
         let may_vote = self.stored_forced > self.vote_at_start || self.stored_forced >= Some(candidate);
-        assert!(may_vote || self.is_outdated(), "a vote waits only for a pending rewrite of the marker");
+        assert!(
+            may_vote || self.is_outdated(),
+            "the vote for {candidate:?} waits for the marker, which already names {:?}",
+            self.stored_forced
+        );
         may_vote
     }
 
@@ -117,7 +126,8 @@ impl Marker {
     pub(crate) fn written(&mut self, forced: Option<LeaderId>) {
         assert!(
             self.doubt == Doubt::Sure || forced >= self.stored_forced,
-            "the stored election never goes back during doubt"
+            "the stored election went back from {:?} to {forced:?} during doubt",
+            self.stored_forced
         );
         (self.is_present, self.stored_forced) = (true, forced);
         self.assert_invariants();
@@ -208,7 +218,11 @@ impl Ballot {
 
     /// Records that `candidate` counts votes although no voter vouches for its log.
     pub(crate) fn count_unvouched(&mut self, candidate: LeaderId) {
-        assert!(candidate <= self.candidate, "votes are recorded before they count");
+        assert!(
+            candidate <= self.candidate,
+            "votes for {candidate:?} count, but the last recorded ones are for {:?}",
+            self.candidate
+        );
         if self.candidate == candidate {
             self.unvouched = Some(candidate);
         }
@@ -218,7 +232,9 @@ impl Ballot {
     pub(crate) fn unvouched(&self, term: u64) -> Option<LeaderId> {
         assert!(
             self.unvouched <= Some(self.candidate),
-            "the winner's own report covers the unvouched election"
+            "the unvouched election {:?} is later than that of the winner, {:?}",
+            self.unvouched,
+            self.candidate
         );
         self.unvouched.filter(|_| self.candidate.term == term)
     }

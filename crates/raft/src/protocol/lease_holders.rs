@@ -76,13 +76,14 @@ impl LeaseHolders {
             }
         }
         if let Some(expiry) = expiry {
-            assert!(expiry > now, "an expired lease delays no commit");
+            assert!(expiry > now, "entry {index} waits for a lease that expired {:?} ago", now - expiry);
             return Err(expiry);
         }
         let has_entry = |follower: &Follower| follower.until.is_none() || follower.acknowledged >= index;
         assert!(
             self.followers.values().all(has_entry) || Mutation::ReaderOverlooked.is_on(),
-            "every lease holder has received an entry that counts"
+            "entry {index} counts, although a lease holder lacks it: {:?}",
+            self.followers
         );
         Ok(())
     }
@@ -109,7 +110,7 @@ impl LeaseHolders {
 
     /// Grants a follower a lease, unless it lags or a membership change is in progress.
     pub(crate) fn grant(&mut self, vote: Vote, node: NodeId, now: Instant) -> bool {
-        assert!(vote.committed, "only an elected leader grants leases");
+        assert!(vote.committed, "a lease for node {node} was requested with the uncommitted vote {vote:?}");
         if !self.enter_term(vote) {
             return false;
         }
@@ -138,7 +139,7 @@ impl LeaseHolders {
     }
 
     pub(crate) fn resume(&mut self) {
-        assert!(self.changes > 0, "each resume follows a suspend");
+        assert_ne!(self.changes, 0, "leases were resumed more often than suspended");
         self.changes -= 1;
     }
 }

@@ -93,7 +93,7 @@ impl MemoryRule {
 
     /// Sets the voters of the membership entry at `index`: none if it is joint, or if this node does not lead.
     pub(crate) fn set_voters(&mut self, leader: LeaderId, index: u64, voters: Vec<NodeId>, now: Instant) {
-        assert!(voters.is_sorted_by(|a, b| a < b), "no voter counts twice");
+        assert!(voters.is_sorted_by(|a, b| a < b), "the voters are unsorted or repeated: {voters:?}");
         if self.enter_term(leader) {
             (self.voters, self.voters_index) = (voters, index);
             self.advance(now);
@@ -127,10 +127,10 @@ impl MemoryRule {
         if what == Confirmation::Durable {
             progress.durable = progress.durable.max(Some(id));
         }
-        assert!(progress.held <= progress.received, "a node has received what it holds");
+        assert!(progress.held <= progress.received, "a node holds more than it has received: {progress:?}");
         assert!(
             progress.durable.is_none_or(|id| id.index <= progress.held),
-            "a node holds what it has on disk"
+            "a node has more on disk than it holds: {progress:?}"
         );
         self.advance(now);
     }
@@ -165,18 +165,40 @@ impl MemoryRule {
         assert_eq!(
             self.exposed.back().map(|(index, _)| *index),
             (self.released > self.durable).then_some(self.released),
-            "a release is timed until it is on a majority of disks"
+            "the timed commits in memory do not match those beyond the durable index {}",
+            self.durable
         );
     }
 
     /// Commits the entries up to `index`. The assertions are the premises of the safety argument.
     fn release(&mut self, index: u64, now: Instant) {
         let is_held_by_all = self.of_voters(|node| node.held).all(|held| held >= index);
-        assert!(is_held_by_all || Mutation::MajorityOfReceipts.is_on(), "all voters hold a released entry");
-        assert!(self.voters.len() >= VOTERS_MIN, "a release needs three voters");
-        assert!(self.durable > 0, "a term's first commit is on a majority of disks");
-        assert!(self.durable >= self.membership_index, "a membership entry commits on a majority of disks");
-        assert!(index > self.released, "releases advance");
+        assert!(
+            is_held_by_all || Mutation::MajorityOfReceipts.is_on(),
+            "entry {index} commits in memory, but the voters hold only {:?}",
+            self.of_voters(|node| node.held).collect::<Vec<_>>()
+        );
+        assert!(
+            self.voters.len() >= VOTERS_MIN,
+            "entry {index} commits in memory with too few voters: {:?}",
+            self.voters
+        );
+        assert!(
+            self.durable > 0,
+            "entry {index} commits in memory before any of {:?} is on a majority of disks",
+            self.leader
+        );
+        assert!(
+            self.durable >= self.membership_index,
+            "entry {index} commits in memory, but the membership entry {} is beyond the durable index {}",
+            self.membership_index,
+            self.durable
+        );
+        assert!(
+            index > self.released,
+            "the commit in memory does not advance: {index} after {}",
+            self.released
+        );
         self.released = index;
         self.exposed.push_back((index, now));
         self.streak = (self.streak + 1) % STREAK_MAX;

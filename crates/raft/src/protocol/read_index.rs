@@ -19,18 +19,17 @@ use quorate_storage::{LogId, NodeId, Vote};
 
 /// Returns the read index of the leader with `vote`; `None` until it has committed an entry of its own term.
 pub(crate) fn index(vote: Vote, committed: Option<LogId>) -> Option<u64> {
-    assert!(vote.committed, "only an elected leader has a read index");
+    assert!(vote.committed, "a read index was requested with the uncommitted vote {vote:?}");
     committed.filter(|id| id.leader == vote.leader || Mutation::EarlierTerm.is_on()).map(|id| id.index)
 }
 
 /// Removes the leader and a requester that confirms its `vote` from `voters`. Returns how many more must confirm it.
 pub(crate) fn missing_acks(voters: &mut Vec<NodeId>, vote: Vote, requester: Option<(NodeId, Vote)>) -> usize {
-    assert!(voters.is_sorted_by(|a, b| a < b), "no voter counts twice");
+    assert!(voters.is_sorted_by(|a, b| a < b), "the voters are unsorted or repeated: {voters:?}");
     let count = voters.len();
     voters.retain(|voter| voter.0 != vote.leader.node && requester != Some((*voter, vote)));
     let confirmed = count - voters.len();
     let missing = (count / 2 + 1).saturating_sub(confirmed);
-    assert!(2 * (confirmed + missing) > count, "a majority confirms the leader");
     if Mutation::StaleRead.is_on() { 0 } else { missing }
 }
 

@@ -37,13 +37,17 @@ impl Votes {
     /// for a leader that is already elected need not wait.
     #[must_use]
     pub(crate) fn submit(&mut self, vote: Vote) -> Option<Instant> {
-        assert!(self.submitted.is_none_or(|last| last.leader <= vote.leader), "votes never go back");
+        assert!(
+            self.submitted.is_none_or(|last| last.leader <= vote.leader),
+            "the vote went back from {:?} to {vote:?}",
+            self.submitted
+        );
         self.submitted = Some(vote);
         self.embargo_end().filter(|_| !vote.committed)
     }
 
     pub(crate) fn synced(&mut self, vote: Vote) {
-        assert_eq!(self.submitted, Some(vote), "votes are saved one at a time");
+        assert_eq!(self.submitted, Some(vote), "the fsynced vote is not the last submitted one");
         self.durable = Some(vote);
     }
 
@@ -83,7 +87,11 @@ impl Votes {
     }
 
     pub(crate) fn lower_missing(&mut self, entry: Option<LogId>) {
-        assert!(entry < self.missing, "the missing entry is only ever lowered");
+        assert!(
+            entry < self.missing,
+            "the missing entry was not lowered: {entry:?} after {:?}",
+            self.missing
+        );
         self.missing = entry;
     }
 }
