@@ -64,12 +64,14 @@ fn a_removed_node_disconnects_the_clients_that_wait_for_it() {
 
 #[test]
 fn logins_info_the_doctor_and_a_shutdown_do_not_wait_for_a_script() {
-    for eval in ["EVAL", "EVAL_RO"] {
+    for (eval, is_queued) in [("EVAL", false), ("EVAL_RO", false), ("EVAL_RO", true)] {
         let mut cluster = start_cluster(1, &["--drain-max", "1s"]);
         let mut runaway = cluster.client(0);
         call_ok(&mut runaway, &["CLIENT", "SETNAME", "report"]);
         call_ok(&mut runaway, &["CONFIG", "SET", "script-max-steps", "10000000000", "requirepass", "secret"]);
-        runaway.send(&[&[eval, "while true do end", "0"]]).unwrap();
+        let transaction: [&[&str]; 4] =
+            [&["MULTI"], &["SELECT", "0"], &[eval, "while true do end", "0"], &["EXEC"]];
+        runaway.send(if is_queued { &transaction } else { &transaction[2..3] }).unwrap();
         let finding = wait_for("the doctor names the script", || {
             finding_in(&cluster.nodes[0].get("/v1/doctor/full").expect("a diagnosis"), "long-command")
         });

@@ -28,6 +28,7 @@ use super::reads::needs_read_index;
 use super::stats::StatsIndex;
 use super::unavailable::Failed;
 use super::{Flow, Session, replies};
+use crate::apply::long_commands::run_blocking;
 use crate::apply::reading::ReadContext;
 use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction};
 
@@ -234,14 +235,23 @@ impl<B: Backend> Session<B> {
         if is_data_read && self.needs_timestamp(|state, by| any_reads_due_key(&group, state, by)) {
             self.backend.commit_tick().await;
         }
+        let needs_thread = !self.login.is_trusted()
+            && group.iter().any(|slot| slot.any_command(|command| command.runs_script));
         let Session { backend, client, seed, output, .. } = self;
+        let permit = if needs_thread { Some(backend.context().script_threads.acquire().await) } else { None };
         let mut reply = Reply::new(output.reply.protocol());
         let call = CallContext::new(backend.context(), Some(client.handle()));
         let shown = backend.time();
-        backend.with_state(|state| {
-            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
-            group.iter_mut().for_each(|slot| reading.run_slot(slot, &mut reply));
-        });
+        let mut read = || {
+            backend.with_state(|state| {
+                let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
+                group.iter_mut().for_each(|slot| reading.run_slot(slot, &mut reply));
+            })
+        };
+        match permit {
+            Some(permit) => run_blocking(|| permit.run(read)),
+            None => read(),
+        }
         Ok(reply.take())
     }
 }
