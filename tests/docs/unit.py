@@ -148,6 +148,17 @@ def hsts_alias(host: Host) -> None:
         raise Failed(f"asperaredisd has changed while the node ran: {seen}")
 
 
+def log_colours(host: Host) -> None:
+    """An operator runs the unit's command on a terminal."""
+    deploy(host, {})
+    host.sh("systemctl stop quorate")
+    serve = "runuser -u quorate -- /usr/bin/quorate serve --config /etc/quorate/quorate.toml"
+    for variable, is_coloured in (("-u NO_COLOR", True), ("NO_COLOR=", True), ("NO_COLOR=1", False)):
+        seen = host.terminal(f"env {variable} {serve} & {{ {SERVING}; redis-cli SHUTDOWN; }} &> said; wait")
+        if "INFO" not in seen or ("\x1b[" in seen) != is_coloured:
+            raise Failed(f"wrong colours with `env {variable}`: {seen!r}")
+
+
 TESTS = {
     test.__name__: test
     for test in (
@@ -161,6 +172,7 @@ TESTS = {
         late_data_volume,
         rejected_installation,
         hsts_alias,
+        log_colours,
     )
 }
 

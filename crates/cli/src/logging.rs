@@ -50,7 +50,8 @@ pub(crate) fn start(options: &ServeOptions) -> Result<(LogWriter, Level), Failur
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer.clone());
     let (installed, level) = match options.log_format {
         LogFormat::Text => {
-            let lines = lines.with_ansi(io::stderr().is_terminal()).with_filter_reloading();
+            let wants_colour = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+            let lines = lines.with_ansi(wants_colour && io::stderr().is_terminal()).with_filter_reloading();
             let level = Level::new(&log_level, lines.reload_handle());
             (lines.try_init(), level)
         }
