@@ -21,6 +21,6 @@ mod stage;
 pub mod undo;
 
 pub use self::lineage::Lineage;
-pub use self::recover::{RecoverError, Recovered, Recovery};
+pub use self::recover::{RecoverError, Recovered, Recovery, is_behind};
 pub use self::restore::{FirstSnapshot, Restore, Restored};
 pub use self::stage::{RestoreReport, RestoreSource, Stage};

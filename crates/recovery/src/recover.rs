@@ -4,7 +4,7 @@
 //! Entries beyond the known commit index are applied too. The commit index reaches the disk late, so they usually hold the
 //! last acknowledged writes.
 //!
-//! Invariant: the data directory is only read. Called by: the command line (`recover`), which runs no node.
+//! Invariant: the data directory is only read. Called by: the command line (`recover`, `install`), which runs no node.
 
 use std::path::{Path, PathBuf};
 
@@ -165,6 +165,14 @@ impl Recovery {
             has_corrupt_end,
         })
     }
+}
+
+/// Returns whether two directories belong to one cluster, and the log of `copy` ends before that of `original`.
+#[must_use]
+pub fn is_behind(copy: &Recovery, original: &Recovery) -> bool {
+    let last = |dir: &StoppedDir| dir.log_id_at(dir.indexes().end.checked_sub(1)?);
+    let (copy, original) = (&copy.directory, &original.directory);
+    copy.cluster() == original.cluster() && last(copy) < last(original)
 }
 
 fn position(snapshot: &SnapshotReader) -> Option<LogId> {

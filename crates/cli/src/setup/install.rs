@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use clap::Args;
 use quorate_server::ServeOptions;
+use quorate_server::doctor::lock_holder;
 use quorate_tls::Files;
 
 use super::bundle::{Bundle, CERTIFICATE, CONFIG, KEY, SHARED_FILES};
@@ -107,7 +108,7 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     let options = parse_file(CONFIG, &merged.config).map_err(usage)?;
     if is_same_cluster && !args.certificates {
         let working_dir = Path::new(if is_packaged { STATE_DIRECTORY } else { "" });
-        preflight::check_data_dir(&host, &options.data_dir, working_dir, &args.overwrite)?;
+        preflight::check_data_dir(&host, &options.data_dir, working_dir, &merged.kept, &args.overwrite)?;
     }
     // The configuration comes last, so that an interrupted run can be repeated.
     let files = merged.files.iter().map(|(name, text)| (*name, text.as_str()));
@@ -129,7 +130,8 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     };
     let is_running = !args.start
         && host.config.is_some()
-        && LocalNode::load(&config).is_some_and(|node| node.is_running());
+        && LocalNode::load(&config)
+            .map_or_else(|| lock_holder(&options.data_dir).is_some(), |node| node.is_running());
     if args.certificates {
         write(&[CA_CERTIFICATE])?;
         output::line(match changes.is_empty() {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use quorate_testkit::process::free_ports;
 use quorate_testkit::{Outcome, Running, wait_until};
@@ -30,6 +30,26 @@ impl Site {
         site.init(&format!("{} 127.0.0.202 127.0.0.203{binds} --set data-dir={}", site.host, data.display()));
         site.install("");
         site
+    }
+
+    fn of_one_host(more: &str) -> Site {
+        let site = Site::installed();
+        site.init(&format!("--remove 127.0.0.202 127.0.0.203 --set segment-bytes=1mb {more}"));
+        site.install("--replace");
+        site
+    }
+
+    /// Returns a command for the first host's node.
+    fn command(&self, line: &str) -> Command {
+        let mut command = quorate(line);
+        command.env("QUORATE_CONFIG", self.path("etc/quorate.toml"));
+        command
+    }
+
+    fn serve(&self) -> Running {
+        let node = Running::start(self.command("serve").stderr(Stdio::null()));
+        wait_until("the node is ready", || Outcome::of(&mut self.command("health")).code == 0);
+        node
     }
 
     /// Removes all that version 0.4.0 does not write.
@@ -400,25 +420,16 @@ fn an_installation_that_fails_the_host_check_changes_nothing() {
 
 #[test]
 fn a_new_data_dir_needs_the_data() {
-    let site = Site::installed();
+    let site = Site::of_one_host("");
     let move_to = |name: &str| site.init(&format!("--set data-dir={}", site.path(name).display()));
-    site.init("--remove 127.0.0.202 127.0.0.203 --set segment-bytes=1mb");
-    site.install("--replace");
-    let command = |line: &str| {
-        let mut command = quorate(line);
-        command.env("QUORATE_CONFIG", site.path("etc/quorate.toml"));
-        command
-    };
-    let node = Running::start(command("serve").stderr(Stdio::null()));
-    wait_until("the node is ready", || Outcome::of(&mut command("health")).code == 0);
+    let node = site.serve();
     assert!(move_to("fast").contains("move its data"));
     run_quorate(&site.install_line(&site.own_bundle(), "--replace"))
         .expect(3, "still runs on the old directory");
     drop(node);
 
     let config = site.read("etc/quorate.toml");
-    for text in ["", &config.replace("data-dir", "data-dri"), &config.replace("/data\"", "/fast\""), &config]
-    {
+    for text in ["", &config.replace("/data\"", "/fast\""), &config] {
         site.write("etc/quorate.toml", text);
         site.rejects_install("--replace --overwrite data-dir", "does not hold this node's data");
     }
@@ -431,4 +442,54 @@ fn a_new_data_dir_needs_the_data() {
     move_to("spare");
     fs::remove_dir_all(site.path("fast")).unwrap();
     site.install("--replace --overwrite data-dir");
+}
+
+#[test]
+fn a_mistyped_data_dir_is_not_taken_for_a_move() {
+    let site = Site::of_one_host("");
+    let (config, node) = (site.read("etc/quorate.toml"), site.serve());
+    site.write("etc/quorate.toml", &config.replace("data-dir", "data_dir"));
+    assert!(site.install("--replace").contains("The running node still has its old settings"));
+    site.write("etc/quorate.toml", &config.replace("/data\"", "/dtaa\""));
+    run_quorate(&site.install_line(&site.own_bundle(), "--replace")).expect(3, "correct that line");
+    drop(node);
+    site.rejects_install("--replace", "correct that line");
+
+    // The bundle cannot repair the line of a directory that only the host knows.
+    fs::rename(site.path("data"), site.path("own")).unwrap();
+    let own = config.replace("/data\"", "/own\"");
+    let number = own.lines().position(|line| line.starts_with("data-dir")).unwrap() + 1;
+    for mistyped in [own.replace("data-dir", "data-dri"), own.replace("/own\"", "/own")] {
+        site.write("etc/quorate.toml", &mistyped);
+        for flags in ["--replace", "--replace --overwrite data-dir"] {
+            site.rejects_install(flags, &format!("because line {number} of"));
+        }
+    }
+    site.write("etc/quorate.toml", &own);
+    assert!(site.install("--replace").contains("own values of: data-dir."));
+}
+
+#[test]
+fn a_new_data_dir_needs_a_current_copy() {
+    for engine in ["", "--set log-engine=sled"] {
+        let site = Site::of_one_host(engine);
+        let move_to = |name: &str| site.init(&format!("--set data-dir={}", site.path(name).display()));
+        let address = site.bundle(&site.host)["settings"]["resp-bind"].as_str().unwrap().to_owned();
+        let url = format!("redis://:{}@{address}", site.read("site/password").trim());
+        for copy in ["outdated", "current"] {
+            let node = site.serve();
+            let mut client = redis::Client::open(url.as_str()).unwrap();
+            redis::cmd("SET").arg(copy).arg(1).exec(&mut client).unwrap();
+            drop(node);
+            let copied = Command::new("cp").arg("-a").args([site.path("data"), site.path(copy)]).status();
+            assert!(copied.unwrap().success());
+        }
+        move_to("current");
+        site.install("--replace");
+        move_to("outdated");
+        site.rejects_install("--replace", "holds an outdated copy");
+        site.install("--replace --overwrite data-dir");
+        move_to("data");
+        site.install("--replace");
+    }
 }
