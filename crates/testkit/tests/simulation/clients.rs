@@ -1,6 +1,6 @@
 //! The simulated clients, on their own host. Like those of `quorate chaos`, each performs one operation at a time and
 //! records the outcome. They connect to any node, disconnect and move on. Some switch nodes right after each reply,
-//! which exposes a node that is behind.
+//! which exposes a node that is behind. The clients in [`pipelines`] send without waiting for replies.
 //!
 //! To add a kind of operation: an `Action` and its checker in `quorate-history`, then its command in `commands.rs` and
 //! its generation in `generator.rs` of `quorate-chaos`. Live clusters are then tested with it too.
@@ -25,6 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::history::SharedRecord;
 use crate::invariants::beliefs;
+use crate::pipelines;
 use crate::port::CLIENT_PORT;
 use crate::sim::sockets::{Reader, Stream, Writer};
 use crate::world::{Seeds, between};
@@ -34,13 +35,13 @@ pub(crate) const HOST: u32 = crate::sim::network::CLIENTS_HOST;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The usual reply timeout. It is longer than a node holds requests while there is no leader.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest pause between requests of busy clients, in milliseconds.
 pub(crate) const PAUSE_BUSY: u64 = 4;
 /// The longest pause between requests while nothing happens to the cluster, in milliseconds.
 const PAUSE_CALM: u64 = 1_500;
 /// The pause after an error or a failed connection attempt.
-const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// The maximum size of the values that `write_large_values` writes.
 const LARGE_VALUE_BYTES_MAX: u64 = 3_000;
 /// A subscriber that receives nothing for this long reconnects.
@@ -108,6 +109,8 @@ pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>, keeps_writes
     for _ in 0..2 {
         tokio::spawn(write_large_values(Arc::clone(&load)));
     }
+    load.running.fetch_add(1, Ordering::Relaxed);
+    tokio::spawn(pipelines::run(Arc::clone(&load)));
     while !load.start_final_reads.load(Ordering::Relaxed) {
         sleep(Duration::from_millis(20)).await;
         let nodes = std::mem::take(&mut *load.to_probe.lock());
@@ -221,13 +224,22 @@ async fn listen(load: Arc<Clients>) {
 }
 
 pub(crate) async fn connect(node: u32) -> io::Result<SimConnection> {
+    open_stream(node).await.map(SimConnection::from)
+}
+
+pub(crate) async fn open_stream(node: u32) -> io::Result<Stream> {
     let connected = timeout(CONNECT_TIMEOUT, Stream::connect(node, CLIENT_PORT)).await;
-    let Stream { reader, writer, .. } = connected.map_err(|_| io::ErrorKind::TimedOut)??;
-    Ok(SimConnection(AsyncConnection::new(join(reader, writer), Codec::default())))
+    connected.map_err(|_| io::ErrorKind::TimedOut)?
 }
 
 /// A RESP connection on the simulated network.
 pub(crate) struct SimConnection(AsyncConnection<Join<Reader, Writer>>);
+
+impl From<Stream> for SimConnection {
+    fn from(Stream { reader, writer, .. }: Stream) -> SimConnection {
+        SimConnection(AsyncConnection::new(join(reader, writer), Codec::default()))
+    }
+}
 
 impl SimConnection {
     /// Sends a request, and returns whether it succeeds in time.

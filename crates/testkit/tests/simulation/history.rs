@@ -9,6 +9,7 @@ use quorate_history::{Action, Fault, History, Operation, Outcome};
 
 use crate::invariants::{Applied, Invariants};
 use crate::parallel::COUNTED;
+use crate::pipelines::Pipeline;
 use crate::sim;
 
 /// Every event of a run with its simulated time: as a digest, and optionally as text.
@@ -55,6 +56,8 @@ pub(crate) struct Record {
     /// The operations of all clients, for `quorate-history` to check.
     pub(crate) history: History,
     pub(crate) trace: Trace,
+    /// The pipelines whose clients have closed their connections.
+    pub(crate) pipelines: Vec<Pipeline>,
     /// All bytes that nodes have written to clients.
     pub(crate) written_to_clients: Vec<u8>,
     /// The entries and batches that were applied since the last step, in order, each with its node.
@@ -77,6 +80,7 @@ impl Record {
         Arc::new(Mutex::new(Record {
             history,
             trace: Trace::new(keep_trace),
+            pipelines: Vec::new(),
             written_to_clients: Vec::new(),
             applied: Vec::new(),
             redelivery_from: None,

@@ -27,6 +27,7 @@ mod mutations;
 mod openings;
 mod outages;
 mod parallel;
+mod pipelines;
 mod plan;
 mod port;
 mod resolver;

@@ -18,12 +18,14 @@ use crate::services;
 use crate::worker::{SeedResult, Worker};
 
 /// The mutations of `quick`, which the first seeds find.
-const QUICK: [Mutation; 5] = [
+const QUICK: [Mutation; 7] = [
     Mutation::ConflictKept,
     Mutation::Unsynced,
     Mutation::SnapshotWithoutOrigins,
     Mutation::BatchTwice,
     Mutation::RepliesSwapped,
+    Mutation::SwapGroups,
+    Mutation::RunBehindDroppedGroup,
 ];
 /// The mutations that only service runs can find.
 const IN_SERVICES: [Mutation; 7] = [

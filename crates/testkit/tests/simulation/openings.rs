@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use quorate_engine::Value;
 
+use crate::clients::HOST;
+use crate::pipelines;
 use crate::plan::{self, Fault, Planned, Victim};
 use crate::run::{FORMATION_TIMEOUT, RECOVERY_TIMEOUT, Run};
-use crate::sim;
+use crate::sim::{self, network};
 use crate::waiting::execute_until_ok;
 use crate::world::between;
 
@@ -20,7 +22,8 @@ pub(crate) enum Opening {
     Rollback,
     /// A node keeps running without its files for longer than it may take to notice that.
     DeletedFiles,
-    /// A node's traffic is held for longer than the bound on late writes, just as it gets a write.
+    /// A node's traffic is held for longer than the bound on late writes, just as it gets a write. Then a follower's
+    /// is held until the first of a connection's two writes is late.
     LateWrite,
 }
 
@@ -55,7 +58,10 @@ impl Run {
                     run.repairs.is_empty() && run.all_serve()
                 })
             }
-            Opening::LateWrite => self.abandon_a_write(self.number(victim)),
+            Opening::LateWrite => {
+                self.abandon_a_write(self.number(victim))?;
+                self.drop_the_first_write()
+            }
         }
     }
 
@@ -73,6 +79,18 @@ impl Run {
             Value::Bulk(status) if status == "done" => Ok(()),
             status => Err(format!("a write took effect after its bound: the key holds {status:?}")),
         }
+    }
+
+    /// The second write is still young when the node returns. [`crate::invariants::order`] checks that it does not run alone.
+    fn drop_the_first_write(&mut self) -> Result<(), String> {
+        let follower = self.number(Victim::Leader) % self.nodes + 1;
+        let length = SHORT_HOLD + between(&self.seeds, 150, 350);
+        self.begin(Fault::Hold { victim: Victim::Node(follower), length });
+        for (from, to) in [(HOST, follower), (follower, HOST)] {
+            network::with(|network| network.link(from, to).held_until = Duration::ZERO);
+        }
+        let pause = SHORT_HOLD - between(&self.seeds, 100, 250);
+        self.complete("two writes are sent", HOST, pipelines::write_twice(self.load.clone(), follower, pause))
     }
 
     /// Repeats a command on a node until it succeeds.

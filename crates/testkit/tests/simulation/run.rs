@@ -273,6 +273,7 @@ impl Run {
         self.until("all pending deliveries are settled", PENDING_DELIVERY_MAX, Run::all_settled)?;
         self.load.start_final_reads.store(true, Ordering::Relaxed);
         self.until("all is read", FINISH_TIMEOUT, |run| run.load.final_reads_done.load(Ordering::Relaxed))?;
+        self.check_pipelines(FINISH_TIMEOUT)?;
         self.check_confirmation()?;
         self.check_cache(RECOVERY_TIMEOUT)?;
         self.until("all nodes have applied the same", FINISH_TIMEOUT, Run::all_agree)?;
@@ -301,9 +302,12 @@ impl Run {
             kinds.extend(more);
         }
         let load = self.load.clone();
-        let has_memory_limit = self.hosts.values().any(|host| host.quotas.memory_bytes.is_some());
-        let keeps_writes = self.memory_level.is_none() && self.site.is_none() && !has_memory_limit;
+        let keeps_writes = self.memory_level.is_none() && self.site.is_none() && !self.has_memory_limit();
         self.sim.add(clients::HOST, 0, move || clients::run(load.clone(), kinds.clone(), keeps_writes));
+    }
+
+    pub(crate) fn has_memory_limit(&self) -> bool {
+        self.hosts.values().any(|host| host.quotas.memory_bytes.is_some())
     }
 
     /// Advances to a fault's time, and injects it.

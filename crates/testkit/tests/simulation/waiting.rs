@@ -81,7 +81,7 @@ impl Run {
 /// Repeats a command until it succeeds.
 pub(crate) async fn execute_until_ok(
     client: Client,
-    command: &'static [&'static str],
+    command: &[impl AsRef<[u8]>],
     backoff: Duration,
 ) -> Value {
     loop {

@@ -1,7 +1,7 @@
 //! The invariants that are checked on every sample of a node, one file per guarantee in `docs/consistency.md`.
 //!
-//! To add one, write a type with its state and a `check` that takes a [`Sample`], and call it here. `replies` and
-//! `deliveries` check what clients received, once, at the end of a run. `beliefs` is a client of its own.
+//! To add one, write a type with its state and a `check` that takes a [`Sample`], and call it here. `replies`, `order`
+//! and `deliveries` check what clients received, once, at the end of a run. `beliefs` is a client of its own.
 
 pub(crate) mod beliefs;
 mod bounds;
@@ -12,6 +12,7 @@ mod leaders;
 pub(crate) mod losses;
 mod matching;
 pub(crate) mod membership;
+pub(crate) mod order;
 pub(crate) mod origins;
 pub(crate) mod readiness;
 mod reads;

@@ -126,6 +126,8 @@ struct Pipe {
     is_shut: bool,
     /// The writing end is closed.
     is_closed: bool,
+    /// The writes and their times, if they are recorded.
+    recording: Option<Vec<(Duration, Bytes)>>,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -217,6 +219,15 @@ impl Network {
     /// Returns whether any segment from this computer is in flight.
     pub(crate) fn has_in_flight(&self, from: u32) -> bool {
         self.busy.iter().any(|pipe| self.pipes[*pipe].from == from)
+    }
+
+    pub(crate) fn is_closed(&self, end: usize) -> bool {
+        self.pipes[end].is_closed
+    }
+
+    /// Returns the writes of a connection end with their times, whether or not they have arrived.
+    pub(crate) fn take_recording(&mut self, end: usize) -> Vec<(Duration, Bytes)> {
+        self.pipes[end].recording.take().expect("the end is recorded")
     }
 
     /// Closes all sockets of a computer whose process has ended.
@@ -358,6 +369,11 @@ impl Network {
         end
     }
 
+    pub(super) fn record_opposite(&mut self, end: usize) -> usize {
+        self.pipes[opposite(end)].recording = Some(Vec::new());
+        opposite(end)
+    }
+
     pub(super) fn poll_connected(&mut self, end: usize, waker: &Waker) -> Poll<io::Result<()>> {
         let pipe = &mut self.pipes[opposite(end)];
         pipe.reader = Some(waker.clone());
@@ -418,7 +434,11 @@ impl Network {
         }
         pipe.unread_bytes += taken;
         if taken > 0 {
-            self.send(end, Segment::Data(bytes.into()));
+            let bytes = Bytes::from(bytes);
+            if let Some(recording) = &mut pipe.recording {
+                recording.push((now(), bytes.clone()));
+            }
+            self.send(end, Segment::Data(bytes));
         }
         Poll::Ready(Ok(taken))
     }

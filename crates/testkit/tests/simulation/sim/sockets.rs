@@ -51,6 +51,11 @@ impl Stream {
         Ok(stream)
     }
 
+    /// Records what the other end writes from now on, and returns that end's number.
+    pub(crate) fn record_peer(&self) -> usize {
+        with(|network| network.record_opposite(self.reader.0.0))
+    }
+
     fn new(end: usize, peer: SocketAddr) -> Stream {
         let end = Arc::new(End(end));
         Stream { reader: Reader(Arc::clone(&end)), writer: Writer(end), peer }
