@@ -46,7 +46,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "node",
-        &["commands", "engine", "keyspace", "raft", "recovery", "resp", "service", "settings", "storage"],
+        &[
+            "commands", "engine", "keyspace", "raft", "recovery", "resp", "service", "settings", "storage",
+            "tls",
+        ],
     ),
     ("migrate", &["client", "commands", "keyspace", "resp", "settings", "tls"]),
     (
