@@ -64,8 +64,9 @@ pub struct Extensions {
 pub fn node_config(options: NodeOptions, components: Components, extensions: Extensions) -> NodeConfig {
     let Components { clock, net, disk, executor, seeds, tls } = components;
     let Extensions { managed, holds, declared, restore, settings, allocator } = extensions;
+    let options = options.with_connectable_address();
     let extended = NodeConfig { managed, holds, declared, restore, settings, allocator, ..options.into() };
-    NodeConfig { clock: clock.into(), net, disk, executor, seeds, tls, ..extended }
+    NodeConfig { clock: clock.into(), net, disk, executor, seeds, tls, is_embedded: true, ..extended }
 }
 
 /// The released setters. Only the first call of each counts.

@@ -62,12 +62,15 @@ impl NodeBuilder {
     }
 
     /// Sets the shared secret that the nodes use to authenticate each other.
+    ///
+    /// Without a secret or peer TLS, every host that reaches the peer port can read and change all data.
     pub fn secret(mut self, secret: impl Into<Vec<u8>>) -> NodeBuilder {
         self.options.secret = Some(secret.into());
         self
     }
 
-    /// Sets the address advertised to other nodes. Defaults to the first address of `peer_bind`.
+    /// Sets the address advertised to other nodes. Defaults to the first address of `peer_bind`, or to this node's entry
+    /// in `peers` if that address is a wildcard.
     pub fn announce_peer(mut self, address: impl Into<String>) -> NodeBuilder {
         self.options.announce.peer = address.into();
         self

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use quorate_raft::{Net, transport::Listener};
+use quorate_settings::HostPort;
 
 /// One address of a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +68,12 @@ pub async fn listen_at<T>(
         Some(missing) if listeners.is_empty() => Err(missing),
         _ => Ok(listeners),
     }
+}
+
+/// Returns whether other hosts can connect to any address of a list.
+pub(crate) fn is_public(list: &str) -> bool {
+    BindAddress::list(list)
+        .any(|bind| HostPort::parse(bind.address).is_ok_and(|address| !address.is_loopback()))
 }
 
 /// Listens for peers.

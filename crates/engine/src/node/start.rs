@@ -170,6 +170,14 @@ async fn listen_for_peers(config: &NodeConfig, tasks: &Tasks) -> Result<Transpor
         frame_bytes_max: config.options.limits.group_bytes_max + FRAME_OVERHEAD_BYTES,
         ..TransportOptions::default()
     };
+    // The server rejects these settings. Applications of earlier releases must keep starting.
+    if config.is_embedded && binding::is_public(&address) && !options.authenticates_peers() {
+        tracing::warn!(
+            address,
+            "the peer port is reachable from other hosts without authentication, so they can read and change all \
+             data; set a secret or peer TLS"
+        );
+    }
     let bound = tasks.handle.spawn(async move {
         let listeners = binding::for_peers(&net, &address).await?;
         Transport::serve(net, listeners, options).map_err(|source| Unbound { address, source })

@@ -15,6 +15,7 @@ use quorate_tls::Peers;
 use super::retained::Holds;
 use crate::apply::first_password::FirstPassword;
 use crate::apply::shared::{BatchObserver, EntryObserver, SharedState};
+use crate::cluster::addresses;
 pub use crate::cluster::formation::Membership;
 use crate::host::allocator::Allocator;
 use crate::host::binding::BindAddress;
@@ -59,6 +60,8 @@ pub struct NodeConfig {
     pub restore: Option<RestoreSource>,
 
     // The process around the node.
+    /// Whether it is an application, which uses memory of its own and has no client port.
+    pub is_embedded: bool,
     /// Its allocator.
     pub allocator: Option<Allocator>,
     /// Its log, for `CONFIG SET loglevel`.
@@ -95,6 +98,7 @@ impl From<NodeOptions> for NodeConfig {
             holds: Holds::default(),
             declared: DeclaredFiles::default(),
             restore: None,
+            is_embedded: false,
             allocator: None,
             log: None,
             migrate_targets: None,
@@ -157,7 +161,7 @@ impl NodeConfig {
 /// options.secret = Some(b"the same on all nodes".to_vec());
 /// options.read_mode = ReadMode::Lease;
 /// ```
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct NodeOptions {
     /// The data directory.
     pub data_dir: PathBuf,
@@ -216,7 +220,41 @@ pub struct NodeOptions {
     pub config_file: String,
 }
 
+/// Omits the secret, and the Redis settings, which may hold a password.
+impl std::fmt::Debug for NodeOptions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut shown = f.debug_struct("NodeOptions");
+        macro_rules! show {
+            ($($field:ident)+) => { $(shown.field(stringify!($field), &self.$field);)+ };
+        }
+        show! {
+            data_dir membership peer_bind bind_outgoing announce first_password read_mode staleness_max limits
+            heartbeat election log_engine segment_bytes process_memory_max snapshot_log_bytes log_kept_bytes_max
+            snapshot_send_bytes_per_second drain_max rdb_file show_roles feature_level config_file
+        }
+        shown.field("secret", &self.secret.as_ref().map(|_| "…")).finish_non_exhaustive()
+    }
+}
+
 impl NodeOptions {
+    /// Replaces an advertised address that no peer could connect to with this node's entry in `peers`.
+    pub(crate) fn with_connectable_address(mut self) -> NodeOptions {
+        if addresses::advertised(&self.announce.peer).is_empty() {
+            match &self.membership {
+                Membership::Static { number, peers } => {
+                    if let Some(own) = peers.get(number) {
+                        self.announce.peer.clone_from(own);
+                    }
+                }
+                Membership::Join { .. } => tracing::warn!(
+                    address = self.announce.peer,
+                    "other hosts cannot connect to the advertised peer address; set announce_peer"
+                ),
+            }
+        }
+        self
+    }
+
     /// Returns the secrets with which this node and its peers authenticate each other.
     pub(crate) fn all_secrets(&self) -> Secrets {
         if let Some(secret) = &self.secret {

@@ -104,6 +104,14 @@ pub struct TransportOptions {
     pub critical_tasks: CriticalTasks,
 }
 
+impl TransportOptions {
+    /// Returns whether every peer must know a secret or present a certificate.
+    #[must_use]
+    pub fn authenticates_peers(&self) -> bool {
+        !self.secrets.current().is_empty() || self.tls.as_ref().is_some_and(|tls| !tls.takes_plain())
+    }
+}
+
 impl Default for TransportOptions {
     fn default() -> Self {
         Self {
