@@ -89,13 +89,23 @@ impl Budget {
 ///
 /// Below 90 % of the limit, the data may grow by what is left. Above it, the data must shrink by the excess, but only
 /// once: an allocator may keep the freed pages, and the next data then reuses them.
+///
+/// In an embedded node, the use includes the application's heap, whose growth no eviction can stop. There, data of up to a
+/// tenth of the limit stops growing, but stays: the excess alone can be that large.
 #[derive(Debug, Default)]
 pub(crate) struct Pressure {
     /// While the use is above 90 %: the greatest excess so far, and the most data.
     above: Option<(usize, usize)>,
+    is_embedded: bool,
+    /// The data that the present excess does not displace.
+    kept_bytes: usize,
 }
 
 impl Pressure {
+    pub(crate) fn new(is_embedded: bool) -> Pressure {
+        Pressure { is_embedded, ..Pressure::default() }
+    }
+
     /// Takes a measurement, and returns the most data; `None` if the limit is still far.
     pub(crate) fn update(&mut self, budget: Budget, data_bytes: usize, used_bytes: usize) -> Option<usize> {
         let Some(excess) = used_bytes.checked_sub(budget.pressure_bytes()) else {
@@ -103,6 +113,9 @@ impl Pressure {
             let left = budget.pressure_bytes() - used_bytes;
             return (left < budget.limit_bytes / 4).then(|| data_bytes + left);
         };
+        if self.is_embedded && self.above.is_none() {
+            self.kept_bytes = (data_bytes + budget.step_bytes()).min(budget.limit_bytes / 10);
+        }
         let above = match self.above {
             None => (excess, data_bytes.saturating_sub(excess + budget.step_bytes())),
             Some((peak, data_max)) if excess > peak + budget.step_bytes() => {
@@ -110,7 +123,7 @@ impl Pressure {
             }
             Some(above) => above,
         };
-        Some(self.above.insert(above).1)
+        Some(self.above.insert(above).1.max(self.kept_bytes))
     }
 }
 
@@ -141,6 +154,17 @@ mod tests {
     fn further_growth_lowers_the_ceiling_again_and_relief_raises_it() {
         let ceilings = data_max_mib(&[(900, 1172), (400, 1202), (370, 1000), (370, 500)]);
         assert_eq!(ceilings, [Some(870), Some(370), Some(522), None]);
+    }
+
+    #[test]
+    fn an_applications_heap_evicts_only_data_above_a_tenth_of_the_limit() {
+        let ceilings = |is_embedded, data: usize| {
+            let (budget, mut pressure) = (Budget::of(Some(1280 << 20)), Pressure::new(is_embedded));
+            [1153, 1200, 1270].map(|used| pressure.update(budget, data * MIB, used * MIB).unwrap() / MIB)
+        };
+        assert_eq!((ceilings(true, 20), ceilings(false, 20)), ([30; 3], [9, 0, 0]));
+        assert_eq!(ceilings(true, 200), [189, 142, 128]);
+        assert_eq!(ceilings(true, 900), ceilings(false, 900));
     }
 
     #[test]

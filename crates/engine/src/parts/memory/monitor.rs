@@ -28,7 +28,7 @@ const QUIET_WRITES_MAX: f64 = 1000.0;
 
 /// Measures and compacts until the node stops.
 pub(super) async fn run(part: Arc<Memory>, stop: CancellationToken) {
-    let mut monitor = Monitor::default();
+    let mut monitor = Monitor { pressure: Pressure::new(part.config.is_embedded), ..Monitor::default() };
     while !stop.is_cancelled() {
         let measured = part.clone();
         let round = tokio::task::spawn_blocking(move || (monitor.round(&measured), monitor));
