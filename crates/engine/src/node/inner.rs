@@ -147,7 +147,7 @@ impl Inner {
         let cluster = Arc::new(wire!(Cluster(shared, peers, raft, leader, batcher) {
             me: identity.node,
             cluster_id: identity.cluster,
-            local: status.clone(),
+            local: status.weak(),
             priority: config.settings.leader_priority,
             change_lock: tokio::sync::Mutex::new(()),
         }));

@@ -7,7 +7,7 @@ mod facts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use quorate_mutations::Mutation;
@@ -63,6 +63,11 @@ impl Status {
             Membership::Static { .. } | Membership::Join { .. } => BTreeSet::new(),
         };
         tasks.tracker.spawn(log_changes(self.clone(), expected_voters, tasks.stop.clone()));
+    }
+
+    /// Returns a handle for the replication, which the status itself holds. A strong one would never free the node.
+    pub(crate) fn weak(self: &Arc<Self>) -> Arc<dyn LocalNode> {
+        Arc::new(WeakStatus { status: Arc::downgrade(self), config: self.config.clone() })
     }
 
     /// Returns the report for a peer, which has more than the public one.
@@ -185,6 +190,38 @@ impl LocalNode for Status {
 
     fn drain(&self, on: bool) -> bool {
         self.lifecycle.set_draining(on)
+    }
+
+    fn announced(&self) -> &Addresses {
+        &self.config.options.announce
+    }
+
+    fn feature_level(&self) -> u32 {
+        self.config.options.feature_level
+    }
+}
+
+/// The status is gone only while the last tasks of a dropped node end.
+struct WeakStatus {
+    status: Weak<Status>,
+    config: Arc<NodeConfig>,
+}
+
+impl LocalNode for WeakStatus {
+    fn report(&self) -> NodeReport {
+        self.status.upgrade().map(|status| status.report()).unwrap_or_default()
+    }
+
+    fn clocks_ahead(&self) -> BTreeMap<u64, i64> {
+        self.status.upgrade().map(|status| status.clocks_ahead()).unwrap_or_default()
+    }
+
+    fn is_apply_paused(&self) -> bool {
+        self.status.upgrade().is_some_and(|status| status.is_apply_paused())
+    }
+
+    fn drain(&self, on: bool) -> bool {
+        self.status.upgrade().is_some_and(|status| status.drain(on))
     }
 
     fn announced(&self) -> &Addresses {
