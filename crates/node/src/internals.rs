@@ -81,6 +81,30 @@ impl NodeInternals {
         self.0.collect_reports(section, argument, timeout).await
     }
 
+    pub async fn admin(&self, call: Call) -> Result<Done, Refusal> {
+        self.0.run_attached(|node| async move { node.admin(call).await }).await
+    }
+
+    pub async fn backup(&self) -> Result<Backup, Refusal> {
+        self.0.run_attached(|node| async move { node.backup().await }).await
+    }
+
+    pub async fn drain(&self) {
+        self.0.run_detached(|node| async move { node.drain().await }).await;
+    }
+
+    pub async fn status(&self) -> ClusterStatus {
+        self.0.run_attached(|node| async move { node.status().await }).await
+    }
+
+    pub async fn stop(&self) {
+        self.0.run_detached(|node| async move { node.stop().await }).await;
+    }
+
+    pub async fn stream_backup(&self) -> Result<BackupStream, Refusal> {
+        self.0.run_attached(|node| async move { node.stream_backup().await }).await
+    }
+
     forward! {
         fn accept_loss(&self) -> bool;
         fn announce_shutdown(&self);
@@ -136,12 +160,9 @@ impl NodeInternals {
     }
 
     forward! {
-        async fn admin(&self, call: Call) -> Result<Done, Refusal>;
         async fn admin_detached(&self, call: Call) -> Result<Done, Refusal>;
-        async fn backup(&self) -> Result<Backup, Refusal>;
         async fn cluster_metrics(&self) -> Reports<NodeMetrics>;
         async fn cluster_tls_ports(&self) -> Vec<(u64, u16)>;
-        async fn drain(&self);
         async fn drops_large_packets(&self, peer: u64) -> bool;
         async fn find_snapshot(&self, id: String) -> Result<SnapshotFile, Refusal>;
         async fn group_backlogs(&self) -> Vec<GroupBacklog>;
@@ -152,9 +173,6 @@ impl NodeInternals {
         async fn restore_keys(&self, restores: Vec<KeyRestore>) -> Result<RestoreOutcome, Refusal>;
         async fn serving(&self) -> Result<(), Error>;
         async fn slow_requests(&self) -> SlowRequests;
-        async fn status(&self) -> ClusterStatus;
-        async fn stop(&self);
-        async fn stream_backup(&self) -> Result<BackupStream, Refusal>;
         async fn sync_applied(&self) -> Result<(), Refusal>;
     }
 }

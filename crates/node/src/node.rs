@@ -11,6 +11,13 @@ use crate::{Client, Components, Error, NodeId, NodeInternals, NodeOptions, NotRe
 
 /// A handle to a running cluster member. Clones are cheap and refer to the same node.
 ///
+/// Dropping the handles does not stop the node: call [`Node::stop`]. Its threads and memory are freed once it has stopped
+/// and its handles and clients are dropped.
+///
+/// # Cancellation
+/// The node runs on its own threads. After its first poll, a call continues there even if it is not polled again. Dropping
+/// its future cancels it and changes nothing, unless the method says otherwise.
+///
 /// ```no_run
 /// # use quorate::{Components, Node, NodeOptions, Phase};
 /// # async fn run(options: NodeOptions) -> Result<(), Box<dyn std::error::Error>> {
@@ -83,7 +90,8 @@ impl Node {
     }
 
     forward! {
-        /// Waits until the node serves clients.
+        /// Waits until the node serves clients. A member that finds no quorum stops waiting after `hold-max`, and this call
+        /// succeeds then too: [`Node::readiness`] shows the difference.
         ///
         /// # Errors
         /// The node failed, or was stopped. A stop is reported as [`Error::System`] with the kind `Interrupted`.
@@ -92,7 +100,8 @@ impl Node {
         /// Returns the cluster status as seen by this node.
         async fn status(&self) -> ClusterStatus;
 
-        /// Executes an admin request, forwarding it to the leader or the target node if necessary.
+        /// Executes an admin request, forwarding it to the leader or the target node if necessary. If the future is dropped,
+        /// the change may or may not take effect.
         ///
         /// # Errors
         /// See [`Refusal`].
@@ -105,7 +114,8 @@ impl Node {
         async fn admin_detached(&self, call: Call) -> Result<Done, Refusal>;
 
         /// Takes a snapshot of this node that includes every write acknowledged by any node before the call.
-        /// [`Node::open_backup`] can open its file until two newer snapshots exist.
+        /// [`Node::open_backup`] can open its file until two newer snapshots exist. If the future is dropped, the snapshot
+        /// may still be written.
         ///
         /// # Errors
         /// There is no leader, the node is not running, or the snapshot does not fit: then use [`Node::stream_backup`].
@@ -119,11 +129,11 @@ impl Node {
         async fn stream_backup(&self) -> Result<BackupStream, Refusal>;
 
         /// Begins a graceful shutdown: transfers leadership, and refuses new connections even if no other node could
-        /// take over.
+        /// take over. It completes even if the future is dropped.
         async fn drain(&self);
 
         /// Shuts the node down gracefully: transfers leadership, waits up to [`NodeOptions::drain_max`] for open
-        /// requests, and closes the log.
+        /// requests, and closes the log. It completes even if the future is dropped.
         async fn stop(&self);
     }
 }

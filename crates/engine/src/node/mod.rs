@@ -5,6 +5,7 @@
 mod backend;
 pub(crate) mod client;
 mod diagnostics;
+mod embedded;
 pub(crate) mod formats;
 mod handle;
 mod inner;

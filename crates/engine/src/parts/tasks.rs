@@ -7,7 +7,7 @@ use quorate_service::{Blocking, restart_on_panic};
 use quorate_storage::Executor;
 use tokio::runtime::{Handle, Runtime};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::{Error, NodeConfig};
 
@@ -31,7 +31,7 @@ pub(crate) struct Tasks {
     /// Where blocking work runs.
     pub(crate) blocking: Blocking,
     /// `None` if the node runs on its caller's runtime.
-    _runtime: Option<Arc<RaftRuntime>>,
+    runtime: Option<Arc<RaftRuntime>>,
 }
 
 impl Tasks {
@@ -44,7 +44,17 @@ impl Tasks {
         let (stop, tracker) = (CancellationToken::new(), TaskTracker::new());
         let critical = CriticalTasks::default().until(&stop, &tracker);
         let blocking = if config.is_simulated() { Blocking::Inline } else { Blocking::Threads };
-        Ok(Tasks { handle, stop, tracker, critical, blocking, _runtime: runtime })
+        Ok(Tasks { handle, stop, tracker, critical, blocking, runtime })
+    }
+
+    /// Runs work on the dedicated runtime, if there is one. Dropping the future cancels the work.
+    pub(crate) async fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
+        if self.runtime.is_none() {
+            return work.await;
+        }
+        // `self` keeps the runtime alive, so only a panic ends the task early.
+        let ended = AbortOnDropHandle::new(self.handle.spawn(work)).await;
+        ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
     }
 
     /// Spawns work that may end, and drops it when the node stops.

@@ -28,7 +28,7 @@ pub struct BackupStream {
 }
 
 impl BackupStream {
-    /// Returns the next bytes, or `None` once the file is complete.
+    /// Returns the next bytes, or `None` once the file is complete. Dropping the future loses no bytes.
     ///
     /// # Errors
     /// The node is stopping or out of memory, or the caller has not read for 15 s. The bytes so far are useless.

@@ -1,0 +1,32 @@
+//! Runs the library's calls on the node's own runtime.
+//!
+//! An application may stop polling a future, block its thread, or shut its runtime down. So a call that holds a lock or
+//! opens a peer connection must not run on the application's task.
+
+use super::Node;
+
+impl Node {
+    /// Runs work that continues while the returned future is not polled, and is cancelled when it is dropped.
+    pub async fn run_attached<F>(&self, work: impl FnOnce(Node) -> F) -> F::Output
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        self.inner.tasks.run(work(self.clone())).await
+    }
+
+    /// Starts work that runs to completion. The returned future waits for that, and may be dropped.
+    pub fn run_detached<F, W>(&self, work: W) -> impl Future<Output = ()> + use<F, W>
+    where
+        W: FnOnce(Node) -> F,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let task = self.inner.tasks.handle.spawn(work(self.clone()));
+        async {
+            if let Err(error) = task.await
+                && let Ok(panic) = error.try_into_panic()
+            {
+                std::panic::resume_unwind(panic);
+            }
+        }
+    }
+}
