@@ -58,6 +58,9 @@ pub trait LocalNode: fmt::Debug {
     /// Counts a script that was aborted at a limit.
     fn script_aborted(&self) {}
 
+    /// Reports that the writes of an aborted script were undone.
+    fn script_rolled_back(&self) {}
+
     /// Records an ACL denial of a script's command.
     fn log_denial(&self, user: &User, denied: AclDenied, command: &'static Command, args: Args<'_>);
 

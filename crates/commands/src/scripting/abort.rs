@@ -66,6 +66,9 @@ pub(super) fn report(
         "Process less at a time, give the voters more memory, or run quorate backup and delete data";
     if let Some(node) = node {
         node.script_aborted();
+        if effect == Effect::None {
+            node.script_rolled_back();
+        }
     }
     let (code, reason, remedy): (_, String, String) = match (abort, cause) {
         (Abort::Steps, _) => (

@@ -40,6 +40,8 @@ pub(crate) struct CallContext<'a> {
     is_error_counted: Cell<bool>,
     /// The cause, if the request was aborted or denied while it ran. A script can handle a denial, and still succeed.
     obstacle: Cell<Option<&'static str>>,
+    /// Whether the request's script has written.
+    has_script_written: Cell<bool>,
     /// Successful requests, which are added to the node's count at the end.
     successes: Cell<u64>,
 }
@@ -61,6 +63,7 @@ impl<'a> CallContext<'a> {
             cached_index: Cell::new(None),
             is_error_counted: Cell::new(false),
             obstacle: Cell::new(None),
+            has_script_written: Cell::new(false),
             successes: Cell::new(0),
         }
     }
@@ -72,7 +75,11 @@ impl<'a> CallContext<'a> {
 
     /// Records a request that ran from the end of the previous one until now, in the statistics and the slow log.
     pub(crate) fn record_call(&self, command: &'static Command, args: &[&[u8]], reply: &[u8]) {
+        let has_script_written = self.has_script_written.take();
         let Some(client) = &self.client else { return };
+        if has_script_written && let Some(error) = error_text(reply) {
+            client.partial_scripts.record(error);
+        }
         let now = Instant::now();
         let took = now.saturating_duration_since(self.last_end.replace(now));
         self.count(command, took, reply);
@@ -177,7 +184,11 @@ impl LocalNode for CallContext<'_> {
 
     fn call(&self, command: &'static Command, run: &mut dyn FnMut() -> CallOutcome) {
         let (stats, start) = (&self.context.stats, Instant::now());
-        match run() {
+        let outcome = run();
+        if outcome == CallOutcome::Done && command.is_write() {
+            self.has_script_written.set(true);
+        }
+        match outcome {
             CallOutcome::Rejected => stats.rejected(command),
             called => stats.called(stats.index(command), start.elapsed(), called == CallOutcome::Failed),
         }
@@ -218,6 +229,10 @@ impl LocalNode for CallContext<'_> {
     fn script_aborted(&self) {
         self.obstacle.set(Some(Outcomes::SCRIPT_ABORTED));
         self.context.requests.script_aborts.fetch_add(1, Relaxed);
+    }
+
+    fn script_rolled_back(&self) {
+        self.has_script_written.set(false);
     }
 
     fn log_denial(&self, user: &User, denied: AclDenied, command: &'static Command, args: Args<'_>) {

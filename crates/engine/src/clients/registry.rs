@@ -21,6 +21,7 @@ use super::buffer_limits::LimitDisconnections;
 use super::key_sampler::SampleRng;
 use super::memory::{ClientMemory, ClientUsage};
 use super::outcomes::{ClientOutcomes, OutcomeLog};
+use super::partial_scripts::PartialScripts;
 use super::presence::Presence;
 use super::push_queue::PushQueue;
 use super::stalls::Stalls;
@@ -85,6 +86,7 @@ pub struct ConnectedClient {
     /// The last command's statistics index plus one; 0 before the first command.
     pub(super) last_command: AtomicU32,
     pub(super) outcomes: ClientOutcomes,
+    pub(crate) partial_scripts: PartialScripts,
     pub(super) sample_rng: SampleRng,
     kill: CancellationToken,
     pub(crate) db: AtomicU8,
@@ -222,6 +224,7 @@ impl ClientRegistry {
             revoked: AtomicBool::new(false),
             last_command: AtomicU32::new(0),
             outcomes: ClientOutcomes::default(),
+            partial_scripts: PartialScripts::default(),
             sample_rng: SampleRng::new(id),
             kill: CancellationToken::new(),
             db: AtomicU8::new(0),

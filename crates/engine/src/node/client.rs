@@ -2,24 +2,31 @@
 //!
 //! It has the same guarantees as a network connection (`docs/consistency.md`).
 
+mod connection;
+mod pipelining;
+mod round_trip;
 mod transaction;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use quorate_resp::{Request, Value};
-use tokio::sync::{Mutex, MutexGuard};
 
+use self::connection::Connection;
 pub use self::transaction::Watch;
 use crate::node::Node;
-use crate::session::{Backend, ClientOrigin, Flow, ReadMode, Session};
+use crate::session::{Backend, ReadMode};
+
+/// Ends the text of an error after which writes remain. [`ClientError`] is exhaustive, so it can get no variant for that.
+const PARTIAL_EFFECT: &str = " (some writes have taken effect)";
 
 /// The error of a command sent through a [`Client`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// The command received an error reply and had no effect. The text starts with the Redis error code.
+    /// The command received an error reply. The text starts with the Redis error code.
+    ///
+    /// The command had no effect, unless it is a script that failed after a write: see [`ClientError::had_no_effect`].
     #[error("{0}")]
     Reply(String),
     /// The outcome is unknown: the command may have taken effect, or may still do so.
@@ -42,13 +49,18 @@ impl ClientError {
     }
 
     /// Returns whether the command can be retried without the risk of executing it twice.
+    ///
+    /// That is false for a script that has failed after a write. As in Redis, its writes stay.
     pub fn had_no_effect(&self) -> bool {
-        matches!(self, ClientError::Reply(_))
+        matches!(self, ClientError::Reply(text) if !text.ends_with(PARTIAL_EFFECT))
     }
 }
 
-/// An in-process connection to a [`Node`], with the same guarantees as a network connection. It runs one command at
-/// a time; each clone is a separate connection.
+/// An in-process connection to a [`Node`], with the same guarantees as a network connection. Each clone is a new
+/// connection, which starts in database 0.
+///
+/// Tasks can share one client. Its commands run in the order of their first polls, and concurrent ones are pipelined. A
+/// blocking command or a [`Watch`] makes the later ones wait.
 ///
 /// It starts in the node's read mode if that is `index` or `lease`, and otherwise in `index`: its reads are
 /// linearizable unless it sends `CLIENT READMODE LOCAL`.
@@ -66,16 +78,21 @@ impl ClientError {
 /// let has_run = watch.commit([["SET", "visits", "0"]]).await?.is_some();
 /// # Ok(()) }
 /// ```
+///
+/// # Cancellation
+/// Every future may be dropped, or left unpolled, at any point.
+///
+/// - The outcome of a dropped command is unknown: it runs once or not at all. The client keeps its database, read mode, user
+///   and name.
+/// - A command that is not being polled may still run. It delays no other command, unless it is a blocking command or
+///   [`Client::watch`]: those delay the later commands of the same client.
 pub struct Client {
-    node: Arc<Node>,
-    read_mode: ReadMode,
-    /// `None` after an unknown outcome: the next command opens a new session.
-    session: Mutex<Option<Session<Node>>>,
+    connection: Arc<Connection>,
 }
 
 impl Clone for Client {
     fn clone(&self) -> Client {
-        Client { node: self.node.clone(), read_mode: self.read_mode, session: Mutex::new(None) }
+        Client { connection: Connection::new(self.connection.node.clone(), self.connection.read_mode) }
     }
 }
 
@@ -95,7 +112,7 @@ impl Node {
 
     /// Returns an in-process client that starts in this read mode.
     pub fn client_with(&self, read_mode: ReadMode) -> Client {
-        Client { node: Arc::new(self.clone()), read_mode, session: Mutex::new(None) }
+        Client { connection: Connection::new(Arc::new(self.clone()), read_mode) }
     }
 }
 
@@ -106,28 +123,7 @@ impl Client {
     /// See [`ClientError`]. An error reply is returned as [`ClientError::Reply`].
     pub async fn execute<A: AsRef<[u8]>>(&self, args: &[A]) -> Result<Value, ClientError> {
         let request = Request::from_args(args);
-        execute_one(&mut *self.lock_session().await, request).await
-    }
-
-    /// Locks the session, and opens a new one if there is none.
-    async fn lock_session(&self) -> MutexGuard<'_, Option<Session<Node>>> {
-        let mut session = self.session.lock().await;
-        if session.is_none() {
-            *session = Some(self.open().await);
-        }
-        session
-    }
-
-    async fn open(&self) -> Session<Node> {
-        let origin = ClientOrigin { local: true, fd: -1, ..ClientOrigin::default() };
-        let mut session = Session::new(self.node.clone(), origin);
-        session.trust();
-        session.set_read_mode(self.read_mode);
-        let mut hello = VecDeque::from([Request::from_args([&b"HELLO"[..], b"3"])]);
-        // Switch to RESP3, and discard the reply.
-        let _ = session.execute(&mut hello).await;
-        let _ = session.take_output();
-        session
+        only_reply(self.connection.call(vec![request]).await?)
     }
 
     /// Returns the string value of a key (`GET`).
@@ -181,7 +177,7 @@ impl Client {
     ///
     /// Blocked clients are served in FIFO order across the cluster. Other commands on this client wait meanwhile;
     /// use a clone to run them concurrently. Dropping the future cancels the wait, and an element that was popped
-    /// for it at that moment is put back.
+    /// for it is put back. While the future is not polled, such an element stays reserved for it.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -217,38 +213,10 @@ impl Client {
     }
 }
 
-async fn execute_one(current: &mut Option<Session<Node>>, request: Request) -> Result<Value, ClientError> {
-    match round_trip(current, VecDeque::from([request])).await?.pop() {
+fn only_reply(mut replies: Vec<Value>) -> Result<Value, ClientError> {
+    match replies.pop() {
         Some(Value::Error(text)) => Err(ClientError::reply(&text)),
         Some(value) => Ok(value),
         None => Err(ClientError::Unknown),
     }
-}
-
-/// Runs requests on a session and returns one reply for each. Leaves `None` if the session is no longer usable.
-async fn round_trip(
-    current: &mut Option<Session<Node>>,
-    mut requests: VecDeque<Request>,
-) -> Result<Vec<Value>, ClientError> {
-    // Take the session out, so that a dropped future leaves no half-finished session behind.
-    let mut session = current.take().ok_or(ClientError::Unknown)?;
-    let request_count = requests.len();
-    let mut buffer = BytesMut::new();
-    let flow = loop {
-        let flow = session.execute(&mut requests).await;
-        session.take_output().iter().for_each(|piece| buffer.extend_from_slice(piece));
-        if flow != Flow::More {
-            break flow;
-        }
-    };
-    // There is no await from here on, so the replies certainly reach the caller.
-    session.client().note_written(&**session.backend());
-    if flow == Flow::Continue {
-        *current = Some(session);
-    }
-    let mut replies = Vec::with_capacity(request_count);
-    while let Ok(Some(reply)) = Value::decode(&mut buffer) {
-        replies.push(reply);
-    }
-    if replies.len() == request_count { Ok(replies) } else { Err(ClientError::Unknown) }
 }

@@ -101,6 +101,9 @@ impl Inner {
         self.tasks.tracker.spawn(async move { inner.supervisor.run().await });
         self.memory.start_monitor(&self.tasks);
         self.clients.start_stall_watch(self.replication.clone(), self.telemetry.clone());
+        if self.config.is_embedded {
+            self.clients.start_push_delivery();
+        }
         self.tasks.critical.spawn_once("start", startup);
     }
 

@@ -45,6 +45,12 @@ impl Clients {
         self.tasks.critical.spawn("stalls", stalls::watch(self.clone(), replication, telemetry));
     }
 
+    /// Starts delivering push messages. A server does that on the runtime of its connections instead.
+    pub(crate) fn start_push_delivery(&self) {
+        let context = self.context.clone();
+        self.tasks.spawn_critical("messages", async move { context.deliver_pushes().await });
+    }
+
     /// Gives the request statistics Raft's instruments, and lets Raft check whether a client waits for other nodes' writes.
     pub(crate) fn register_with(&self, raft: &Raft) {
         self.context.requests.raft.get_or_init(|| raft.instruments().clone());

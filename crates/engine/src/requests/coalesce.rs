@@ -3,8 +3,21 @@
 //! A runtime thread serves ready connections one after another. If the first request started a batch or a read index at
 //! once, the others would have to wait for the next one. So the first connection yields to them.
 
+tokio::task_local! {
+    static SKIPPING: ();
+}
+
+/// Runs an in-process call without coalescing. Its application may stop polling it, or block the thread, and the
+/// requests of all other clients would wait for that.
+pub(crate) fn skipping<F: Future>(call: F) -> impl Future<Output = F::Output> {
+    SKIPPING.scope((), call)
+}
+
 /// Runs `then` once all ready connections have been served, or when the caller is dropped.
 pub(crate) async fn after_all_ready(then: impl FnOnce()) {
+    if SKIPPING.try_with(|()| ()).is_ok() {
+        return then();
+    }
     let _guard = scopeguard::guard((), |()| then());
     // A task that yields resumes after the thread has polled for I/O, and after all tasks that this woke.
     tokio::task::yield_now().await;

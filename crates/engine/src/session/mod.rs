@@ -37,6 +37,7 @@ mod expiry_check;
 mod grouping;
 pub mod hello;
 mod in_memory;
+mod in_process;
 mod info;
 mod log_level;
 mod login;

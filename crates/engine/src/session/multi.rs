@@ -102,6 +102,14 @@ impl Multi {
         self.publish_size(client);
     }
 
+    /// Takes over the watched keys of an interrupted session, unless their transaction had begun.
+    pub(super) fn inherit_watches(&mut self, old: &mut Multi, client: &ConnectedClient) {
+        if !old.open && !old.running {
+            *self = std::mem::take(old);
+            self.publish_size(client);
+        }
+    }
+
     /// `UNWATCH`
     pub(super) fn unwatch(&mut self, client: &ConnectedClient, reply: &mut Reply) {
         // Within `EXEC`, the watched keys have already been checked.

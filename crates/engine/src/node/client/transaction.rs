@@ -1,23 +1,27 @@
 //! Transactions of the in-process client: `MULTI` … `EXEC` and `WATCH`.
 //!
-//! Dropping a [`Watch`] drops its session, so no watched key is left behind.
+//! Dropping a [`Watch`] leaves no watched key behind.
 
-use std::collections::VecDeque;
+use std::marker::PhantomData;
 
 use quorate_resp::{Request, Value};
-use tokio::sync::MutexGuard;
 
-use super::{Client, ClientError, execute_one, round_trip};
-use crate::node::Node;
-use crate::session::Session;
+use super::connection::Turn;
+use super::{Client, ClientError, PARTIAL_EFFECT, only_reply};
 
 /// An optimistic transaction, started by [`Client::watch`]. Its commands run on one connection until
-/// [`Watch::commit`].
+/// [`Watch::commit`]. Other calls of that client wait meanwhile, so read with [`Watch::execute`].
+///
+/// # Cancellation
+/// The outcome of a dropped call is unknown. After an unknown outcome, the later calls of this watch run nothing, and fail
+/// with [`ClientError::Unknown`].
 pub struct Watch<'a> {
-    /// `None` once its outcome is unknown.
-    session: MutexGuard<'a, Option<Session<Node>>>,
+    turn: Turn,
+    /// The id of the session that watches the keys. An unknown outcome replaces the session.
+    session_id: u64,
     /// Set after `EXEC`, which unwatches the keys.
     is_committed: bool,
+    client: PhantomData<&'a Client>,
 }
 
 impl std::fmt::Debug for Watch<'_> {
@@ -37,8 +41,9 @@ impl Client {
         C: IntoIterator<Item: IntoIterator<Item = A>>,
         A: AsRef<[u8]>,
     {
-        let mut session = self.lock_session().await;
-        run(&mut session, commands).await?.ok_or(ClientError::Type("an array, because no key is watched"))
+        let requests = transaction_requests(commands);
+        let replies = transaction_result(self.connection.call(requests).await?)?;
+        replies.ok_or(ClientError::Type("an array, because no key is watched"))
     }
 
     /// Watches keys (`WATCH`): [`Watch::commit`] does nothing if any of them is modified in the meantime, through
@@ -47,7 +52,9 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn watch<A: AsRef<[u8]>>(&self, keys: &[A]) -> Result<Watch<'_>, ClientError> {
-        let mut watch = Watch { session: self.lock_session().await, is_committed: false };
+        let mut turn = self.connection.turn().await;
+        let session_id = turn.session().client().id;
+        let mut watch = Watch { turn, session_id, is_committed: false, client: PhantomData };
         let args: Vec<&[u8]> =
             std::iter::once(b"WATCH".as_slice()).chain(keys.iter().map(AsRef::as_ref)).collect();
         watch.execute(&args).await?;
@@ -61,7 +68,7 @@ impl Watch<'_> {
     /// # Errors
     /// See [`ClientError`]. An error reply is returned as [`ClientError::Reply`].
     pub async fn execute<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, ClientError> {
-        execute_one(&mut self.session, Request::from_args(args)).await
+        only_reply(self.round_trip(vec![Request::from_args(args)]).await?)
     }
 
     /// Executes commands atomically if no watched key was modified. Otherwise executes nothing and returns `None`.
@@ -73,38 +80,43 @@ impl Watch<'_> {
         C: IntoIterator<Item: IntoIterator<Item = A>>,
         A: AsRef<[u8]>,
     {
-        let result = run(&mut self.session, commands).await;
+        let requests = transaction_requests(commands);
+        let replies = self.round_trip(requests).await?;
         self.is_committed = true;
-        result
+        transaction_result(replies)
+    }
+
+    async fn round_trip(&mut self, requests: Vec<Request>) -> Result<Vec<Value>, ClientError> {
+        if self.turn.session().client().id != self.session_id {
+            return Err(ClientError::Unknown);
+        }
+        self.turn.round_trip(requests.into()).await
     }
 }
 
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
         if !self.is_committed {
-            *self.session = None;
+            let session = self.turn.session();
+            session.leave();
+            session.reopen();
         }
     }
 }
 
-async fn run<C, A>(
-    session: &mut Option<Session<Node>>,
-    commands: C,
-) -> Result<Option<Vec<Value>>, ClientError>
-where
-    C: IntoIterator<Item: IntoIterator<Item = A>>,
-    A: AsRef<[u8]>,
-{
-    let mut requests = VecDeque::from([Request::from_args(["MULTI"])]);
+fn transaction_requests(commands: impl IntoIterator<Item: IntoIterator<Item: AsRef<[u8]>>>) -> Vec<Request> {
+    let mut requests = vec![Request::from_args(["MULTI"])];
     requests.extend(commands.into_iter().map(Request::from_args));
-    requests.push_back(Request::from_args(["EXEC"]));
-    let replies = round_trip(session, requests).await?;
+    requests.push(Request::from_args(["EXEC"]));
+    requests
+}
+
+fn transaction_result(mut replies: Vec<Value>) -> Result<Option<Vec<Value>>, ClientError> {
     // Report the first error: that of EXEC only says that an earlier command failed.
-    let first_error = replies.iter().find_map(|reply| match reply {
-        Value::Error(text) => Some(ClientError::reply(text)),
-        _ => None,
-    });
-    match (first_error, replies.into_iter().last()) {
+    let first_error = replies.iter().find_map(Value::as_error).map(ClientError::reply);
+    match (first_error, replies.pop()) {
+        // The error of a nested `MULTI` does not abort the transaction.
+        (Some(error), Some(Value::Array(_))) => Err(ClientError::Reply(format!("{error}{PARTIAL_EFFECT}"))),
         (Some(error), _) => Err(error),
         (None, Some(Value::Array(replies))) => Ok(Some(replies)),
         (None, _) => Ok(None),

@@ -1,0 +1,300 @@
+//! The connection of an in-process client: one session, and the queue of calls that share it.
+//!
+//! ```text
+//! call ─► queue ─┬─► a pipeline of the first calls, which every waiting call polls ─► each call's replies
+//!                └─► an exclusive turn, for a blocking command or a `Watch`
+//! ```
+//!
+//! The connection has no task, so a read that need not wait completes on its caller's thread.
+//!
+//! Invariants:
+//! - Calls run in the order of their first polls.
+//! - Unless it is exclusive, a call that is not being polled delays no other call.
+//! - A pipeline is dropped with the last of its calls.
+//! - No future is polled or dropped, and no waker is called, under the lock.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use quorate_resp::{Request, Value};
+use smallvec::SmallVec;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{Notify, oneshot};
+use tokio::task::coop;
+
+use super::ClientError;
+use super::pipelining::{Kind, Shape};
+use super::round_trip::round_trip;
+use crate::node::Node;
+use crate::session::{ReadMode, Session};
+
+pub(super) struct Connection {
+    pub(super) node: Arc<Node>,
+    /// The read mode of a new session.
+    pub(super) read_mode: ReadMode,
+    state: Mutex<State>,
+    changed: Arc<Signal>,
+}
+
+#[derive(Default)]
+struct State {
+    /// `None` before the first call, and during a turn.
+    session: Option<Box<Session<Node>>>,
+    /// Whether a [`Turn`] exists.
+    is_busy: bool,
+    /// Ordered by id. Each has a future in the application, which bounds the queue.
+    queue: VecDeque<Queued>,
+    next_id: u64,
+    /// The running pipeline, except while it is being polled.
+    pipeline: Option<BoxFuture<'static, ()>>,
+    /// The id of the first call of the latest pipeline, and how many of its calls have not been dropped.
+    first_id: u64,
+    awaited: usize,
+    /// Whether the latest turn has overlapped with other calls.
+    is_contended: bool,
+}
+
+struct Queued {
+    id: u64,
+    shape: Shape,
+    requests: Vec<Request>,
+    replies: oneshot::Sender<Vec<Value>>,
+}
+
+/// Wakes all waiting calls, because the application may have stopped polling any one of them.
+#[derive(Default)]
+struct Signal(Notify);
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_waiters();
+    }
+}
+
+/// What a waiting call does next.
+enum Step {
+    /// Check for its replies.
+    Check,
+    /// Let other tasks queue their next calls, so that they share the next pipeline.
+    Yield,
+    /// Wait for the signal.
+    Wait,
+    /// Use the session.
+    Own(Turn),
+}
+
+/// How the wait of a call has ended.
+enum Outcome {
+    Replies(Vec<Value>),
+    Unknown,
+    Own(Turn),
+}
+
+impl Connection {
+    pub(super) fn new(node: Arc<Node>, read_mode: ReadMode) -> Arc<Connection> {
+        Arc::new(Connection { node, read_mode, state: Mutex::default(), changed: Arc::default() })
+    }
+
+    /// Runs one command or one transaction, and returns a reply for each request.
+    pub(super) async fn call(self: &Arc<Self>, requests: Vec<Request>) -> Result<Vec<Value>, ClientError> {
+        let shape = Shape::of(&requests);
+        if shape.kind == Kind::Exclusive {
+            return Box::pin(self.turn().await.round_trip(requests.into())).await;
+        }
+        match self.wait(shape, requests).await {
+            Outcome::Replies(replies) => Ok(replies),
+            Outcome::Unknown => Err(ClientError::Unknown),
+            Outcome::Own(_) => unreachable!("only an exclusive call gets a turn"),
+        }
+    }
+
+    /// Waits for the exclusive use of the session.
+    pub(super) async fn turn(self: &Arc<Self>) -> Turn {
+        match self.wait(Shape::EXCLUSIVE, Vec::new()).await {
+            Outcome::Own(turn) => turn,
+            Outcome::Replies(_) | Outcome::Unknown => unreachable!("an exclusive call joins no pipeline"),
+        }
+    }
+
+    async fn wait(self: &Arc<Self>, shape: Shape, requests: Vec<Request>) -> Outcome {
+        let (sender, mut replies) = oneshot::channel();
+        let id = {
+            let mut state = self.state.lock();
+            let id = state.next_id;
+            state.next_id += 1;
+            state.is_contended |= state.is_busy;
+            state.queue.push_back(Queued { id, shape, requests, replies: sender });
+            id
+        };
+        let waiting = scopeguard::guard((), |()| self.cancel(id));
+        // A loop of reads that never wait must not starve the application's other tasks.
+        coop::consume_budget().await;
+        let mut has_yielded = false;
+        let outcome = loop {
+            let changed = self.changed.0.notified();
+            match replies.try_recv() {
+                Ok(replies) => break Outcome::Replies(replies),
+                Err(TryRecvError::Closed) => break Outcome::Unknown,
+                Err(TryRecvError::Empty) => {}
+            }
+            match self.advance(id, std::mem::take(&mut has_yielded)) {
+                Step::Check => {}
+                Step::Yield => {
+                    tokio::task::yield_now().await;
+                    has_yielded = true;
+                }
+                Step::Wait => changed.await,
+                Step::Own(turn) => break Outcome::Own(turn),
+            }
+        };
+        scopeguard::ScopeGuard::into_inner(waiting);
+        outcome
+    }
+
+    /// Polls the running pipeline, or starts the next turn, on behalf of the call `id`.
+    fn advance(self: &Arc<Self>, id: u64, has_yielded: bool) -> Step {
+        let mut state = self.state.lock();
+        // A call that has its replies must not poll another pipeline: it would leave, and miss a wake-up during that poll.
+        if id < state.first_id || !state.is_busy && state.queue.front().is_none_or(|first| id < first.id) {
+            return Step::Check;
+        }
+        if let Some(pipeline) = state.pipeline.take() {
+            drop(state);
+            return self.poll(pipeline);
+        }
+        let Some(first) = state.queue.front().filter(|_| !state.is_busy) else { return Step::Wait };
+        let kind = first.shape.kind;
+        if kind == Kind::Exclusive {
+            if first.id != id {
+                return Step::Wait;
+            }
+            state.queue.pop_front();
+            return Step::Own(self.begin_turn(&mut state));
+        }
+        if state.is_contended && !has_yielded {
+            return Step::Yield;
+        }
+        let (pipeline, requests) = self.next_pipeline(&mut state);
+        drop(state);
+        // Tokio's budget belongs to one task, and would make the pipeline wait for that task's thread.
+        let running: BoxFuture<'static, ()> = Box::pin(coop::unconstrained(pipeline.run(requests)));
+        if kind == Kind::Detached {
+            self.node.inner.tasks.handle.spawn(running);
+            return Step::Wait;
+        }
+        self.poll(running)
+    }
+
+    fn begin_turn(self: &Arc<Self>, state: &mut State) -> Turn {
+        state.is_busy = true;
+        Turn { connection: Arc::clone(self), session: state.session.take() }
+    }
+
+    fn next_pipeline(self: &Arc<Self>, state: &mut State) -> (Pipeline, Vec<Request>) {
+        let Queued { id, mut shape, mut requests, replies } =
+            state.queue.pop_front().expect("a call is queued");
+        let mut calls = SmallVec::from_buf([(requests.len(), replies)]);
+        let node = &self.node.inner;
+        // A full disk and `CLIENT PAUSE` each stop only some commands.
+        if !state.queue.is_empty() && !node.peers.disks.restricts() && !node.context.pause.holds(true) {
+            let has_local_reads = state.session.as_ref().is_some_and(|session| session.has_local_reads());
+            while let Some(mut next) =
+                state.queue.pop_front_if(|next| shape.try_add(next.shape, has_local_reads))
+            {
+                calls.push((next.requests.len(), next.replies));
+                requests.append(&mut next.requests);
+            }
+        }
+        (state.first_id, state.awaited) = (id, calls.len());
+        state.is_contended = calls.len() > 1 || !state.queue.is_empty();
+        (Pipeline { calls, turn: self.begin_turn(state) }, requests)
+    }
+
+    fn poll(&self, mut pipeline: BoxFuture<'static, ()>) -> Step {
+        let waker = Waker::from(Arc::clone(&self.changed));
+        if pipeline.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+            let mut state = self.state.lock();
+            if state.awaited > 0 {
+                state.pipeline = Some(pipeline);
+                return Step::Wait;
+            }
+        }
+        Step::Check
+    }
+
+    /// Withdraws a call whose future was dropped.
+    fn cancel(&self, id: u64) {
+        let mut state = self.state.lock();
+        if let Ok(position) = state.queue.binary_search_by_key(&id, |call| call.id) {
+            state.queue.remove(position);
+            drop(state);
+            if position == 0 {
+                self.changed.0.notify_waiters();
+            }
+        } else if id >= state.first_id {
+            state.awaited -= 1;
+            let abandoned = if state.awaited == 0 { state.pipeline.take() } else { None };
+            drop(state);
+            drop(abandoned);
+        }
+    }
+}
+
+/// Calls that run together.
+struct Pipeline {
+    /// The number of requests of each call, and its channel. Closing that reports an unknown outcome.
+    calls: SmallVec<[(usize, oneshot::Sender<Vec<Value>>); 1]>,
+    /// Declared last, because its end wakes the calls.
+    turn: Turn,
+}
+
+impl Pipeline {
+    async fn run(mut self, requests: Vec<Request>) {
+        let Ok(mut replies) = self.turn.round_trip(requests.into()).await else { return };
+        while let Some((count, call)) = self.calls.pop() {
+            let start = replies.len() - count;
+            // The call may have been dropped.
+            let _ =
+                call.send(if start == 0 { std::mem::take(&mut replies) } else { replies.split_off(start) });
+        }
+    }
+}
+
+/// The exclusive use of a connection's session, until it is dropped.
+pub(super) struct Turn {
+    connection: Arc<Connection>,
+    session: Option<Box<Session<Node>>>,
+}
+
+impl Turn {
+    pub(super) fn session(&mut self) -> &mut Session<Node> {
+        let Connection { node, read_mode, .. } = &*self.connection;
+        self.session.get_or_insert_with(|| Box::new(Session::in_process(Arc::clone(node), *read_mode)))
+    }
+
+    pub(super) async fn round_trip(
+        &mut self,
+        requests: VecDeque<Request>,
+    ) -> Result<Vec<Value>, ClientError> {
+        let name = requests.front().and_then(|request| request.get(0));
+        let quits = name.is_some_and(|name| name.eq_ignore_ascii_case(b"QUIT"));
+        let replies = round_trip(self.session(), requests).await;
+        if quits {
+            self.session = None;
+        }
+        replies
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        {
+            let mut state = self.connection.state.lock();
+            (state.session, state.is_busy) = (self.session.take(), false);
+        }
+        self.connection.changed.0.notify_waiters();
+    }
+}

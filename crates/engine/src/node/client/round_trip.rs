@@ -1,0 +1,75 @@
+//! Runs requests on an in-process session, and decodes their replies.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use quorate_resp::{Request, Value};
+use scopeguard::ScopeGuard;
+
+use super::{ClientError, PARTIAL_EFFECT};
+use crate::node::Node;
+use crate::parts::Stage;
+use crate::requests::coalesce;
+use crate::session::{Flow, LOADING, Session};
+
+/// Replaces `-LOADING`, which promises a network client that its server will be back.
+const STOPPED: &str = "CLUSTERDOWN The node has stopped; the command was not executed";
+
+/// Returns one reply for each request. The session stays usable, even if the future is dropped.
+pub(super) async fn round_trip(
+    session: &mut Session<Node>,
+    mut requests: VecDeque<Request>,
+) -> Result<Vec<Value>, ClientError> {
+    if session.client().has_pushes() {
+        // Nothing reads them, and they would fill the output buffer.
+        session.take_pushes();
+        session.take_output();
+    }
+    let mut session = scopeguard::guard(session, Session::reopen);
+    let (request_count, mut output) = (requests.len(), BytesMut::new());
+    let flow = execute(&mut session, &mut requests, &mut output).await;
+    // There is no await from here on, so the reply of a blocking command certainly reaches its caller.
+    session.client().note_written(&**session.backend());
+    let partial_scripts = session.client().partial_scripts.take();
+    let mut replies = Vec::with_capacity(request_count);
+    while let Ok(Some(reply)) = Value::decode(&mut output) {
+        match reply {
+            Value::Push(parts) if !confirms_subscription(&parts) => {}
+            // `SUBSCRIBE` confirms each of its channels.
+            Value::Push(_) if request_count == 1 => replies = vec![reply],
+            Value::Error(text) if partial_scripts.iter().any(|error| error == text.trim_ascii_end()) => {
+                replies.push(Value::Error([&text[..], PARTIAL_EFFECT.as_bytes()].concat().into()));
+            }
+            Value::Error(text) => replies.push(Value::Error(error_text(session.backend(), text))),
+            reply => replies.push(reply),
+        }
+    }
+    if flow == Flow::Continue {
+        ScopeGuard::into_inner(session);
+    }
+    if replies.len() == request_count { Ok(replies) } else { Err(ClientError::Unknown) }
+}
+
+/// Executes all requests, and appends their replies to `output`.
+pub(super) async fn execute(
+    session: &mut Session<Node>,
+    requests: &mut VecDeque<Request>,
+    output: &mut BytesMut,
+) -> Flow {
+    loop {
+        let flow = coalesce::skipping(session.execute(requests)).await;
+        session.take_output().iter().for_each(|chunk| output.extend_from_slice(chunk));
+        if flow != Flow::More {
+            return flow;
+        }
+    }
+}
+
+/// Returns the text of an error reply for an in-process client.
+pub(super) fn error_text(node: &Node, text: Bytes) -> Bytes {
+    if text == LOADING && node.stage() == Stage::Ended { STOPPED.into() } else { text }
+}
+
+fn confirms_subscription(push: &[Value]) -> bool {
+    push.first().and_then(Value::as_bytes).is_some_and(|kind| kind.ends_with(b"subscribe"))
+}

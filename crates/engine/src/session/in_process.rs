@@ -1,0 +1,41 @@
+//! Sessions of in-process clients.
+//!
+//! A network client sees its connection close, and its library sets up the next one. An in-process client sees nothing
+//! when a call is cancelled, so its next session inherits the state of the interrupted one.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use quorate_resp::Protocol;
+
+use super::{Backend, ClientOrigin, ReadMode, Session};
+
+impl<B: Backend> Session<B> {
+    /// Opens a trusted session that speaks RESP3.
+    pub(crate) fn in_process(backend: Arc<B>, read_mode: ReadMode) -> Session<B> {
+        let mut session =
+            Session::new(backend, ClientOrigin { local: true, fd: -1, ..ClientOrigin::default() });
+        session.trust();
+        session.set_read_mode(read_mode);
+        session.set_protocol(Protocol::Resp3);
+        session.client.partial_scripts.enable();
+        session
+    }
+
+    pub(crate) fn has_local_reads(&self) -> bool {
+        self.read_mode == ReadMode::Local
+    }
+
+    /// Replaces a session whose [`Session::execute`] was dropped, or has closed the connection.
+    pub(crate) fn reopen(&mut self) {
+        let mut next = Session::in_process(Arc::clone(&self.backend), self.read_mode);
+        next.set_db(self.db);
+        next.set_protocol(self.client.protocol());
+        next.login.authenticate(&next.client, self.client.user());
+        next.multi.inherit_watches(&mut self.multi, &next.client);
+        next.client.set_names(|names| *names = self.client.names());
+        next.client.no_evict.store(self.client.no_evict.load(Relaxed), Relaxed);
+        next.client.no_touch.store(self.client.no_touch.load(Relaxed), Relaxed);
+        *self = next;
+    }
+}
