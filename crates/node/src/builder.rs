@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use quorate_engine::compat::node_config;
 use quorate_settings::{self as table, EngineSettings, OutOfBounds, Row, description, with_engine_settings};
+use quorate_tls::{Files, Peers, PeersOptions};
 
 use crate::{
     Components, Error, Extensions, LogEngineKind, Membership, Node, NodeInternals, NodeOptions, ReadMode,
@@ -43,11 +44,12 @@ use crate::{
 pub struct NodeBuilder {
     options: NodeOptions,
     settings: EngineSettings,
+    peer_tls: Option<Files>,
 }
 
 impl From<NodeOptions> for NodeBuilder {
     fn from(options: NodeOptions) -> NodeBuilder {
-        NodeBuilder { options, settings: EngineSettings::default() }
+        NodeBuilder { options, settings: EngineSettings::default(), peer_tls: None }
     }
 }
 
@@ -69,6 +71,21 @@ impl NodeBuilder {
         self
     }
 
+    /// Requires mutual TLS between the nodes, in place of [`Components::tls`]. The arguments are PEM files: this node's
+    /// certificate, which must be valid for the host of its advertised address; its key; and the cluster's CA. The node
+    /// reloads them when they change.
+    ///
+    /// Without the Cargo feature `ring`, install a default provider of rustls before the node starts.
+    pub fn peer_tls(
+        mut self,
+        cert: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+        ca: impl Into<PathBuf>,
+    ) -> NodeBuilder {
+        self.peer_tls = Some(Files { cert: cert.into(), key: key.into(), ca: Some(ca.into()) });
+        self
+    }
+
     /// Sets the address advertised to other nodes. Defaults to the first address of `peer_bind`, or to this node's entry
     /// in `peers` if that address is a wildcard.
     pub fn announce_peer(mut self, address: impl Into<String>) -> NodeBuilder {
@@ -76,7 +93,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Checks the settings, and starts the node as [`Node::start`] does.
+    /// Checks the settings, and starts the node as [`Node::start`] does. If the future is dropped, no node runs.
     ///
     /// # Errors
     /// Those of [`Node::start`]. An invalid setting is reported as [`Error::System`] with the kind `InvalidInput`,
@@ -98,8 +115,28 @@ impl NodeBuilder {
         }
         let mut config = node_config(self.options, components, Extensions::default());
         config.settings = self.settings;
-        quorate_engine::Node::start(config).await.map(|node| Node(NodeInternals(node)))
+        if let Some(files) = &self.peer_tls {
+            config.tls = Some(load_peer_tls(files.clone())?);
+        }
+        let node = quorate_engine::Node::start(config).await?;
+        if self.peer_tls.is_some() {
+            node.watch_peer_certificates();
+        }
+        Ok(Node(NodeInternals(node)))
     }
+}
+
+fn load_peer_tls(files: Files) -> Result<Arc<Peers>, Error> {
+    if !quorate_tls::has_provider() {
+        return Err(invalid(
+            "peer-tls: rustls has no crypto provider; call CryptoProvider::install_default first, or enable the \
+             feature `ring` of quorate-node",
+        ));
+    }
+    Peers::load(PeersOptions { files, both: false }).map_err(|error| {
+        let cause = std::error::Error::source(&error).map_or_else(String::new, |cause| format!(": {cause}"));
+        invalid(format!("peer-tls: {error}{cause}"))
+    })
 }
 
 fn invalid(problem: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {

@@ -34,6 +34,7 @@ pub mod backup;
 mod builder;
 mod internals;
 mod node;
+mod open;
 mod released;
 
 #[doc(inline)]

@@ -3,6 +3,8 @@
 //! An application may stop polling a future, block its thread, or shut its runtime down. So a call that holds a lock or
 //! opens a peer connection must not run on the application's task.
 
+use std::sync::Arc;
+
 use super::Node;
 
 impl Node {
@@ -12,6 +14,14 @@ impl Node {
         F: Future<Output: Send> + Send + 'static,
     {
         self.inner.tasks.run(work(self.clone())).await
+    }
+
+    /// Reloads the files of peer TLS whenever they change, until the node stops.
+    pub fn watch_peer_certificates(&self) {
+        let Some(tls) = self.inner.config.tls.clone() else { return };
+        let watch = quorate_tls::watch(vec![tls], Arc::default(), |_, _| {});
+        let tasks = &self.inner.tasks;
+        tasks.handle.spawn(tasks.stop.clone().run_until_cancelled_owned(watch));
     }
 
     /// Starts work that runs to completion. The returned future waits for that, and may be dropped.
