@@ -39,8 +39,8 @@ mod released;
 
 #[doc(inline)]
 pub use quorate_engine::{
-    Bottleneck, Client, ClientError, Error, FirstPassword, Limits, Membership, NodeOptions, NotReady, Phase,
-    Watch, belongs_to_cluster, compat::Components,
+    Bottleneck, Client, ClientError, Error, FirstPassword, Limits, Membership, Message, NodeOptions,
+    NotReady, Phase, Subscription, SubscriptionError, Watch, belongs_to_cluster, compat::Components,
 };
 pub use quorate_raft::{NodeId, Secrets};
 pub use quorate_resp::Value;

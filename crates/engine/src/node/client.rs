@@ -5,6 +5,7 @@
 mod connection;
 mod pipelining;
 mod round_trip;
+mod subscription;
 mod transaction;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use quorate_resp::{Request, Value};
 
 use self::connection::Connection;
+pub use self::subscription::{Message, Subscription, SubscriptionError};
 pub use self::transaction::Watch;
 use crate::node::Node;
 use crate::session::{Backend, ReadMode};
@@ -117,7 +119,7 @@ impl Node {
 }
 
 impl Client {
-    /// Executes any Redis command.
+    /// Executes any Redis command. It returns no push messages: use [`Client::subscribe`] for Pub/Sub.
     ///
     /// # Errors
     /// See [`ClientError`]. An error reply is returned as [`ClientError::Reply`].
