@@ -32,7 +32,7 @@ pub use self::host::allocator::{Allocator, ProcessMemory};
 pub use self::host::binding::{BindAddress, Unbound, listen_at};
 pub use self::host::clock;
 pub use self::membership::admin;
-pub use self::node::client::{Client, ClientError, Message, Subscription, SubscriptionError, Watch};
+pub use self::node::client::{Client, ClientError, Lock, Message, Subscription, SubscriptionError, Watch};
 pub use self::node::formats::FORMATS;
 pub use self::node::{LogStats, Node};
 pub use self::parts::config::{Membership, NodeOptions, belongs_to_cluster};

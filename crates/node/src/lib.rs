@@ -39,7 +39,7 @@ mod released;
 
 #[doc(inline)]
 pub use quorate_engine::{
-    Bottleneck, Client, ClientError, Error, FirstPassword, Limits, Membership, Message, NodeOptions,
+    Bottleneck, Client, ClientError, Error, FirstPassword, Limits, Lock, Membership, Message, NodeOptions,
     NotReady, Phase, Subscription, SubscriptionError, Watch, belongs_to_cluster, compat::Components,
 };
 pub use quorate_raft::{NodeId, Secrets};

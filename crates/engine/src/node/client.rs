@@ -3,6 +3,7 @@
 //! It has the same guarantees as a network connection (`docs/consistency.md`).
 
 mod connection;
+mod lock;
 mod pipelining;
 mod round_trip;
 mod subscription;
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use quorate_resp::{Request, Value};
 
 use self::connection::Connection;
+pub use self::lock::Lock;
 pub use self::subscription::{Message, Subscription, SubscriptionError};
 pub use self::transaction::Watch;
 use crate::node::Node;

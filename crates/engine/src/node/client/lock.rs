@@ -1,0 +1,211 @@
+//! A cluster-wide lock that renews itself, with a fencing token.
+//!
+//! ```text
+//! sent ──────── renewal ──────────────── lost ──────── expiry, at the earliest
+//! 0             1/4                      3/4           1 TTL of cluster time
+//! ```
+//!
+//! The cluster counts the TTL from the timestamp of the entry that acquires or renews the lock. The holder counts from before
+//! it sent that entry, and gives up after three quarters. That covers a cluster time that slews by 1/16 on a clock that
+//! drifts by 1/8. As with read leases, the wall clock ends the lock too, because the monotonic one stops during a suspend.
+//!
+//! Invariants: a lock that was lost stays lost. Only a lock that the application has received is renewed.
+
+mod claim;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use self::claim::{Attempt, Claim};
+use super::{Client, ClientError, Subscription};
+use crate::host::clock::SharedClock;
+
+const TTL_MIN: Duration = Duration::from_millis(100);
+const TTL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// How often in a row a lock may be acquired too late to be renewed.
+const LATE_ATTEMPTS_MAX: u32 = 3;
+const RETRY_BACKOFF: Duration = Duration::from_millis(25);
+/// How often [`Lock::lost`] reads the clocks, because no timer follows the wall clock.
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A held cluster-wide lock, from [`Client::lock`]. The node renews it until it is dropped, which releases it in the
+/// background.
+///
+/// The lock is lost when its node stops, or has not renewed it for three quarters of its TTL. So its holder knows of the
+/// loss before another client can acquire it, provided that:
+///
+/// - The rates of the hosts' monotonic clocks differ by at most 1/8. If a majority of nodes restarts, their wall clocks
+///   must not be ahead of cluster time.
+/// - The hash `quorate:locks` in database 0 is not deleted, flushed, swapped or evicted by an `allkeys-*` policy, and the
+///   cluster loses no acknowledged write. The holder notices those only at its next renewal.
+///
+/// A process can be paused between a check and an action. So send [`Lock::token`] with each write to another system, and
+/// make that system reject a token that is lower than one it has seen.
+///
+/// ```no_run
+/// # async fn send_invoices(token: u64) {}
+/// # async fn run(client: quorate::Client) -> Result<(), quorate::ClientError> {
+/// let lock = client.lock("invoices", std::time::Duration::from_secs(10)).await?;
+/// tokio::select! {
+///     biased;
+///     () = lock.lost() => eprintln!("another instance takes over"),
+///     () = send_invoices(lock.token()) => {}
+/// }
+/// lock.unlock().await?;
+/// # Ok(()) }
+/// ```
+#[must_use = "dropping a lock releases it"]
+pub struct Lock {
+    token: u64,
+    held: Arc<Held>,
+}
+
+/// The state that a lock shares with its renewal task.
+struct Held {
+    claim: Arc<Claim>,
+    /// When the last successful request was sent.
+    renewed: Mutex<Moment>,
+    lost: CancellationToken,
+}
+
+/// A reading of both clocks.
+#[derive(Clone, Copy)]
+struct Moment {
+    monotonic: Instant,
+    wall_ms: i64,
+}
+
+impl Moment {
+    fn now(clock: &SharedClock) -> Moment {
+        Moment { monotonic: Instant::now(), wall_ms: clock.wall().0 }
+    }
+
+    /// Returns the time since then, by the clock that has advanced more.
+    fn elapsed(self, clock: &SharedClock) -> Duration {
+        let wall_ms = u64::try_from(clock.wall().0.saturating_sub(self.wall_ms)).unwrap_or(0);
+        self.monotonic.elapsed().max(Duration::from_millis(wall_ms))
+    }
+}
+
+impl Client {
+    /// Waits until the lock with this name is free, and acquires it. It uses a new connection, and names are independent of
+    /// the selected database. The lock is not reentrant, and waiting clients get it in no particular order.
+    ///
+    /// If the holder's process dies, the lock is free after `ttl`. It survives a failover that is shorter than half of `ttl`.
+    ///
+    /// Dropping the future releases a lock that was acquired for it. While the future is not polled, it keeps the lock from
+    /// others for at most `ttl`.
+    ///
+    /// # Errors
+    /// `ttl` is not from 100 ms to 24 hours, or is less than twice the latency of writes; or the cluster rejects writes. A
+    /// retry is safe after any error.
+    pub async fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Lock, ClientError> {
+        if !(TTL_MIN..=TTL_MAX).contains(&ttl) {
+            return Err(ClientError::Reply(format!(
+                "ERR invalid lock TTL {ttl:?}: expected 100 ms to 24 hours"
+            )));
+        }
+        let claim = Arc::new(Claim::new(self.clone(), name.as_ref(), ttl));
+        let node = &self.connection.node.inner;
+        let mut releases: Option<Subscription> = None;
+        let mut late_attempts = 0;
+        while late_attempts < LATE_ATTEMPTS_MAX {
+            let (sent, contender) = (Moment::now(&node.clock), claim.clone());
+            // The task keeps the claim, so that the release of a cancelled call cannot overtake this attempt.
+            let attempt = node.tasks.handle.spawn(async move { contender.acquire().await });
+            match attempt.await.map_err(|_| ClientError::Unknown)?? {
+                Attempt::Acquired { token } if sent.elapsed(&node.clock) < ttl / 2 => {
+                    let lost = node.tasks.stop.child_token();
+                    let held = Arc::new(Held { claim, renewed: Mutex::new(sent), lost: lost.clone() });
+                    node.tasks.handle.spawn(lost.run_until_cancelled_owned(held.clone().keep_renewed()));
+                    return Ok(Lock { token, held });
+                }
+                Attempt::Acquired { .. } => late_attempts += 1,
+                Attempt::Held { remaining } => {
+                    late_attempts = 0;
+                    match &mut releases {
+                        // The next attempt finds a release from before the subscription.
+                        None => releases = Some(self.subscribe(&[claim.release_channel()]).await?),
+                        Some(subscription) => {
+                            if let Ok(Err(_)) = tokio::time::timeout(remaining, subscription.recv()).await {
+                                releases = None;
+                            }
+                        }
+                    }
+                }
+            }
+        }
+        Err(ClientError::Reply(format!(
+            "ERR cannot keep a lock with a TTL of {ttl:?}: writes take more than half of that; raise the TTL"
+        )))
+    }
+}
+
+impl Lock {
+    /// Returns the fencing token, which is greater than that of every earlier holder. Tokens are not consecutive.
+    pub fn token(&self) -> u64 {
+        self.token
+    }
+
+    /// Returns whether the lock is lost. It reads the clocks, so it is right even just after a pause of the process.
+    pub fn is_lost(&self) -> bool {
+        self.held.remaining().is_none()
+    }
+
+    /// Waits until the lock is lost. Dropping the future has no effect.
+    pub async fn lost(&self) {
+        while let Some(remaining) = self.held.remaining() {
+            self.held.lost.run_until_cancelled(tokio::time::sleep(remaining.min(CLOCK_POLL_INTERVAL))).await;
+        }
+    }
+
+    /// Releases the lock, and waits until that is committed. It never releases the lock of a later holder. If the future is
+    /// dropped, the release continues in the background.
+    ///
+    /// # Errors
+    /// The cluster rejects writes. The lock is then free after its TTL at the latest.
+    pub async fn unlock(self) -> Result<(), ClientError> {
+        self.held.lost.cancel();
+        self.held.claim.release().await
+    }
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        self.held.lost.cancel();
+    }
+}
+
+impl std::fmt::Debug for Lock {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Lock").field("token", &self.token).finish_non_exhaustive()
+    }
+}
+
+impl Held {
+    /// Returns how long the lock lasts without a renewal, or `None` if it is lost.
+    fn remaining(&self) -> Option<Duration> {
+        let renewed = *self.renewed.lock();
+        let remaining =
+            (self.claim.ttl * 3 / 4).saturating_sub(renewed.elapsed(&self.claim.node().inner.clock));
+        if remaining.is_zero() {
+            self.lost.cancel();
+        }
+        (!self.lost.is_cancelled()).then_some(remaining)
+    }
+
+    async fn keep_renewed(self: Arc<Self>) {
+        while let Some(remaining) = self.remaining() {
+            tokio::time::sleep(remaining.saturating_sub(self.claim.ttl / 2)).await;
+            let sent = Moment::now(&self.claim.node().inner.clock);
+            match self.claim.renew().await {
+                Ok(true) if self.remaining().is_some() => *self.renewed.lock() = sent,
+                Ok(_) => self.lost.cancel(),
+                Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
+            }
+        }
+    }
+}
