@@ -231,6 +231,17 @@ fn no_shipped_crate_enables_mutations() {
     assert_none("dependencies that could enable mutations in a release", &found);
 }
 
+/// Cargo unifies features, so those of the library's dependencies apply to the whole application.
+#[test]
+fn the_workspace_forces_no_log_level_or_tls_provider_on_applications() {
+    let manifest: Table = read("Cargo.toml").parse().expect("a valid manifest");
+    let shared = &manifest["workspace"]["dependencies"];
+    for (name, feature) in [("tracing", "max_level"), ("rustls", "ring"), ("tokio-rustls", "ring")] {
+        assert!(!shared[name].to_string().contains(feature), "{name} = {}", shared[name]);
+    }
+    assert_eq!(shared["quorate-tls"]["default-features"].as_bool(), Some(false));
+}
+
 #[test]
 fn engine_layers_use_only_lower_layers() {
     let source = "crates/engine/src/";

@@ -2,7 +2,7 @@
 //!
 //! Each test describes the current interface as lines, which [`quorate_testkit::compat`] compares with every release.
 //! `tests/cluster/compat.rs` covers HTTP, metrics and `INFO`, which need a running node.
-//! `crates/node/tests/embedded.rs` covers the library.
+//! `crates/node/tests/embedded/` covers the library.
 
 mod commands;
 mod program;

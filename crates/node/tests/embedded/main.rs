@@ -2,8 +2,15 @@
 
 /// Every public item of each release, spelled out: it compiles as long as programs that use them do.
 #[rustfmt::skip]
-#[path = "../../../tests/compat/library.rs"]
+#[path = "../../../../tests/compat/library.rs"]
 mod compat;
+
+mod cancellation;
+mod client;
+mod locks;
+mod site;
+mod start;
+mod subscriptions;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

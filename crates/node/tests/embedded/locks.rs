@@ -1,0 +1,125 @@
+//! The cluster-wide lock.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use quorate::{Client, NodeBuilder, Value};
+
+use crate::site::{Site, completes, run, until, until_subscribers};
+
+/// Longer than any test, so that only a release frees the lock.
+const LONG_TTL: Duration = Duration::from_secs(3600);
+const SHORT_TTL: Duration = Duration::from_secs(6);
+
+async fn expiry_ms(client: &Client) -> i64 {
+    let reply = run(client, "HPEXPIRETIME quorate:locks FIELDS 1 lock:job").await;
+    reply.as_array().unwrap()[0].as_integer().unwrap()
+}
+
+#[tokio::test]
+async fn holders_take_turns_with_rising_tokens() {
+    let site = Site::start(3, NodeBuilder::from).await;
+    let contenders = site.nodes.iter().cycle().take(6).map(async |node| {
+        let client = node.client();
+        for round in 0..5 {
+            let lock = client.lock("job", LONG_TTL).await.unwrap();
+            assert_eq!(client.incr("holders", 1).await, Ok(1));
+            let last = run(&client, &format!("GETSET token {}", lock.token())).await;
+            assert!(last.as_str().map_or(0, |last| last.parse::<u64>().unwrap()) < lock.token());
+            assert_eq!(client.incr("holders", -1).await, Ok(0));
+            if round % 2 == 0 {
+                lock.unlock().await.unwrap();
+            }
+        }
+    });
+    completes(join_all(contenders)).await;
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_holder_that_cannot_renew_knows_before_its_successor_starts() {
+    let site = Site::start(3, NodeBuilder::from).await;
+    let (holder, other) = (site.client(), site.nodes[1].client());
+    let first = holder.lock("job", SHORT_TTL).await.unwrap();
+    // The pause holds back the writes of this node only.
+    run(&holder, "CLIENT PAUSE 600000 WRITE").await;
+    let mut next = pin!(other.lock("job", LONG_TTL));
+    tokio::select! {
+        biased;
+        () = completes(first.lost()) => {}
+        second = &mut next => panic!("{first:?} and {second:?} are both held"),
+    }
+    let second = completes(next).await.unwrap();
+    assert!(second.token() > first.token());
+
+    let expiry = expiry_ms(&other).await;
+    run(&holder, "CLIENT UNPAUSE").await;
+    assert!(first.is_lost());
+    first.unlock().await.unwrap();
+    assert_eq!(expiry_ms(&other).await, expiry, "the former holder neither renews nor releases");
+    site.stop().await;
+    assert!(second.is_lost());
+}
+
+#[tokio::test]
+async fn a_lock_outlives_its_ttl_a_failover_and_the_memory_limit() {
+    let site = Site::start(3, NodeBuilder::from).await;
+    let leader =
+        site.nodes.iter().position(|node| node.report().leader == node.id().map(|id| id.0)).unwrap_or(0);
+    let client = site.nodes[(leader + 1) % 3].client();
+    let ttl = 2 * SHORT_TTL;
+    let lock = client.lock("job", ttl).await.unwrap();
+    let first_expiry = expiry_ms(&client).await;
+    run(&client, "CONFIG SET maxmemory 1 maxmemory-policy volatile-ttl").await;
+    assert_eq!(client.set("key", "value").await.unwrap_err().code(), Some("OOM"));
+    site.nodes[leader].kill().await;
+    until(async || lock.is_lost() || expiry_ms(&client).await >= first_expiry + ttl.as_millis() as i64).await;
+    assert!(!lock.is_lost());
+    lock.unlock().await.unwrap();
+    assert_eq!(expiry_ms(&client).await, -2);
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_flush_ends_a_lock_and_tokens_still_rise() {
+    let site = Site::single().await;
+    let client = site.client();
+    let first = client.lock("job", SHORT_TTL).await.unwrap();
+    run(&client, "FLUSHALL").await;
+    completes(first.lost()).await;
+    assert!(client.lock("job", SHORT_TTL).await.unwrap().token() > first.token());
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_suspended_call_does_not_keep_the_lock() {
+    let site = Site::single().await;
+    let client = site.client();
+    run(&client, "CLIENT PAUSE 600000 WRITE").await;
+    let mut suspended = pin!(client.lock("job", SHORT_TTL));
+    assert!(suspended.as_mut().now_or_never().is_none());
+    run(&client, "CLIENT UNPAUSE").await;
+    until(async || run(&client, "EXISTS quorate:locks").await == Value::Integer(1)).await;
+
+    let other = completes(client.lock("job", LONG_TTL)).await.unwrap();
+    let token = other.token();
+    let release = async {
+        until_subscribers(&client, "quorate:lock:job", 1).await;
+        drop(other);
+    };
+    let (resumed, ()) = tokio::join!(completes(suspended), release);
+    assert!(resumed.unwrap().token() > token);
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_ttl_out_of_range_is_an_error() {
+    let site = Site::single().await;
+    for ttl in [Duration::ZERO, Duration::MAX] {
+        let error = site.client().lock("job", ttl).await.unwrap_err();
+        assert!(error.to_string().starts_with("ERR invalid lock TTL"), "{error}");
+    }
+    site.stop().await;
+}

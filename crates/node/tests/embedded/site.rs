@@ -1,0 +1,77 @@
+//! Clusters in one process, and wait conditions.
+
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate::{Client, Components, Membership, Node, NodeBuilder, NodeOptions, Value};
+use tempfile::TempDir;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Serving nodes, and their directory.
+pub(crate) struct Site {
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) dir: TempDir,
+}
+
+impl Site {
+    pub(crate) async fn single() -> Site {
+        let dir = TempDir::new().unwrap();
+        Site { nodes: vec![Node::open(dir.path()).await.unwrap()], dir }
+    }
+
+    pub(crate) async fn start(count: u32, configure: impl Fn(NodeOptions) -> NodeBuilder) -> Site {
+        let sockets: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let addresses = sockets.into_iter().map(|socket| socket.local_addr().unwrap().to_string());
+        let peers: BTreeMap<u32, String> = (1..).zip(addresses).collect();
+        let (dir, mut nodes) = (TempDir::new().unwrap(), Vec::new());
+        for (number, address) in &peers {
+            let membership = Membership::Static { number: *number, peers: peers.clone() };
+            let options = NodeOptions::new(dir.path().join(number.to_string()), membership, address);
+            let builder = configure(options).segment_bytes(1 << 20);
+            nodes.push(builder.start(Components::real()).await.unwrap());
+        }
+        until(async || nodes.iter().all(|node| node.readiness().is_ok())).await;
+        Site { nodes, dir }
+    }
+
+    /// Returns a new client of the first node.
+    pub(crate) fn client(&self) -> Client {
+        self.nodes[0].client()
+    }
+
+    pub(crate) async fn stop(&self) {
+        join_all(self.nodes.iter().map(Node::stop)).await;
+    }
+}
+
+/// Runs a command that must succeed. Spaces separate its arguments.
+pub(crate) async fn run(client: &Client, line: &str) -> Value {
+    let reply = completes(client.execute(&Vec::from_iter(line.split(' ')))).await;
+    reply.unwrap_or_else(|error| panic!("{line}: {error}"))
+}
+
+pub(crate) async fn completes<F: Future>(future: F) -> F::Output {
+    // `timeout` would poll the future once more, and so hide a lost wake-up.
+    tokio::select! {
+        biased;
+        () = tokio::time::sleep(TIMEOUT) => panic!("no progress for {TIMEOUT:?}"),
+        output = future => output,
+    }
+}
+
+pub(crate) async fn until(mut condition: impl AsyncFnMut() -> bool) {
+    completes(async {
+        while !condition().await {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    })
+    .await;
+}
+
+pub(crate) async fn until_subscribers(client: &Client, channel: &str, count: i64) {
+    let command = format!("PUBSUB NUMSUB {channel}");
+    until(async || run(client, &command).await.as_array().unwrap()[1] == Value::Integer(count)).await;
+}

@@ -1,0 +1,113 @@
+//! `Node::open`, and the peer port of an embedded node.
+
+use std::fs;
+use std::path::Path;
+
+use quorate::{Components, Membership, Node, NodeBuilder, NodeOptions, Phase};
+use quorate_tls::{Authority, Identity};
+use tempfile::TempDir;
+use tracing::instrument::WithSubscriber;
+
+use crate::single_node;
+use crate::site::{Site, completes, until};
+
+fn with_wildcard_bind(options: NodeOptions) -> NodeBuilder {
+    NodeBuilder::new(options.data_dir, options.membership, options.peer_bind.replace("127.0.0.1", "0.0.0.0"))
+}
+
+#[tokio::test]
+async fn an_opened_directory_keeps_its_data_and_can_grow_into_a_cluster() {
+    let site = Site::single().await;
+    site.client().set("key", "value").await.unwrap();
+    assert!(Node::open(site.dir.path()).await.is_err(), "the directory is in use");
+    site.stop().await;
+    let node = Node::open(site.dir.path()).await.unwrap();
+    assert_eq!(node.client().get("key").await, Ok(Some("value".into())));
+    node.stop().await;
+
+    let options = NodeOptions { data_dir: site.dir.path().into(), ..single_node("grown") };
+    let membership = Membership::Join { through: vec![options.peer_bind.clone()], number: None };
+    let first = Node::start(options, Components::real()).await.unwrap();
+    let options = NodeOptions { membership, ..single_node("joined") };
+    let joined_dir = options.data_dir.clone();
+    let second = Node::start(options, Components::real()).await.unwrap();
+    until(async || second.readiness().is_ok()).await;
+    assert_eq!(second.client().get("key").await, Ok(Some("value".into())));
+    second.stop().await;
+    first.stop().await;
+
+    for dir in [site.dir.path(), &joined_dir] {
+        let error = completes(Node::open(dir)).await.err().expect("an error");
+        assert!(error.to_string().contains("other members"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn opening_quarantined_data_is_an_error() {
+    let dir = TempDir::new().unwrap();
+    fs::create_dir(dir.path().join("aside-1")).unwrap();
+    fs::write(dir.path().join("aside-1/reason"), "for the test").unwrap();
+    let error = completes(Node::open(dir.path())).await.err().expect("an error");
+    assert!(error.to_string().contains("quarantined"), "{error}");
+}
+
+#[tokio::test]
+async fn a_wildcard_address_is_not_advertised() {
+    let site = Site::start(1, |options| with_wildcard_bind(options).secret("for the test")).await;
+    let members = site.nodes[0].status().await.nodes;
+    let expected = format!("127.0.0.1:{}", site.nodes[0].peer_addr().port());
+    assert_eq!(Vec::from_iter(members.into_values().map(|member| member.addresses.peer)), [expected]);
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn only_a_public_peer_port_without_a_secret_is_warned_of() {
+    let warns = async |builder: NodeBuilder| {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
+        builder.start(Components::real()).with_subscriber(subscriber).await.unwrap().stop().await;
+        fs::read_to_string(log).unwrap().contains("set a secret")
+    };
+    assert!(warns(with_wildcard_bind(single_node("public"))).await);
+    assert!(!warns(with_wildcard_bind(single_node("secret")).secret("for the test")).await);
+    assert!(!warns(single_node("loopback").into()).await);
+}
+
+#[test]
+fn debug_output_does_not_depend_on_the_secret() {
+    let builder = NodeBuilder::from(single_node("debug"));
+    let [one, other] = ["one", "another"].map(|secret| format!("{:?}", builder.clone().secret(secret)));
+    assert!(one == other && one.contains("data_dir"), "{one}");
+}
+
+fn write_identity(dir: &Path, name: &str, identity: Identity) {
+    fs::write(dir.join(format!("{name}.crt")), identity.certificate).unwrap();
+    fs::write(dir.join(format!("{name}.key")), identity.key).unwrap();
+}
+
+#[tokio::test]
+async fn peer_tls_admits_only_nodes_with_a_certificate() {
+    let dir = TempDir::new().unwrap();
+    let file = |name: &str| dir.path().join(name);
+    let with_tls = |options: NodeOptions| {
+        NodeBuilder::from(options).peer_tls(file("node.crt"), file("node.key"), file("ca.crt"))
+    };
+    let error = with_tls(single_node("no-files")).start(Components::real()).await.err().expect("an error");
+    assert!(error.to_string().starts_with("invalid setting: peer-tls: "), "{error}");
+
+    write_identity(dir.path(), "ca", Authority::create("test").unwrap());
+    let authority = Authority::load(&file("ca.crt"), &file("ca.key")).unwrap();
+    write_identity(dir.path(), "node", authority.issue("node", vec!["127.0.0.1".into()]).unwrap());
+    let site = Site::start(2, with_tls).await;
+    site.client().set("key", "value").await.unwrap();
+    assert_eq!(site.nodes[1].client().get("key").await, Ok(Some("value".into())));
+
+    let membership = Membership::Join { through: vec![site.nodes[0].peer_addr().to_string()], number: None };
+    let plain =
+        Node::start(NodeOptions { membership, ..single_node("plain") }, Components::real()).await.unwrap();
+    let is_rejected =
+        |phase: &Phase| matches!(phase, Phase::Starting(why) if why.starts_with("cannot reach"));
+    completes(plain.phase().wait_for(is_rejected)).await.unwrap();
+    plain.stop().await;
+    site.stop().await;
+}
