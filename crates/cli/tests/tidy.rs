@@ -371,16 +371,18 @@ fn links_of_the_documentation_resolve() {
 }
 
 #[test]
-fn embedding_example_matches_the_doctest() {
-    let page = read("docs/embedding.md");
-    let program = page.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next());
-    let program = program.expect("a program in the page");
-    // The library's example is compiled as a doctest.
+fn embedding_examples_match_the_doctests() {
+    let paths = files("crates/node/src", ".rs").into_iter().chain(files("crates/engine/src/node", ".rs"));
+    let sources: String = paths.map(|path| read(&path)).collect();
+    let comments = sources.lines().filter_map(|line| line.strip_prefix("//!").or(line.strip_prefix("///")));
+    let shown = comments.filter(|line| !line.starts_with(" # "));
     let compiled: String =
-        program.lines().map(|line| format!("//! {line}").trim_end().to_owned() + "\n").collect();
-    let library = read("crates/node/src/lib.rs");
-    assert!(
-        library.contains(&compiled),
-        "the example of crates/node/src/lib.rs is not that of docs/embedding.md:\n{program}"
-    );
+        shown.map(|line| line.strip_prefix(' ').unwrap_or(line).to_owned() + "\n").collect();
+    let page = read("docs/embedding.md");
+    let examples: Vec<_> =
+        page.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+    assert!(!examples.is_empty(), "the page has examples");
+    for example in examples {
+        assert!(compiled.contains(example), "this example of docs/embedding.md is no doctest:\n{example}");
+    }
 }

@@ -28,6 +28,7 @@ use crate::{
 /// let peers = (1..=3).map(|number| (number, format!("10.0.0.{number}:16379"))).collect();
 /// let node = NodeBuilder::new("data", Membership::Static { number: 2, peers }, "10.0.0.2:16379")
 ///     .secret("the same on all nodes")
+///     .peer_tls("node.crt", "node.key", "ca.crt")
 ///     .read_mode(ReadMode::Lease)
 ///     .election(Duration::from_secs(1))
 ///     .leader_priority(50)

@@ -1,21 +1,16 @@
 //! Embed Quorate, a highly available, Redis-compatible in-memory store, in a Rust application.
 //!
-//! A [`Node`] is one member of a Raft cluster. Configure and start it with a [`NodeBuilder`], and send it Redis
-//! commands through a [`Client`]. The client runs in the same process, so the node listens only on its peer port.
+//! A [`Node`] is one member of a Raft cluster. Start a single one with [`Node::open`], or a member of a larger cluster
+//! with a [`NodeBuilder`]. Its [`Client`] runs Redis commands, and provides [`Subscription`]s and [`Lock`]s. The client
+//! runs in the same process, so the node listens only on its peer port.
 //!
 //! Any node accepts reads and writes. By default, a write is acknowledged once a quorum has fsynced it, and reads are
 //! linearizable. After an error, [`ClientError::had_no_effect`] reports whether the command is safe to retry.
 //!
 //! ```no_run
-//! use quorate::{Components, Membership, NodeBuilder};
-//!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     // A single-node cluster. With three nodes, give each its own number and address, and the same peers.
-//!     let peers = [(1, "127.0.0.1:16379".to_owned())].into();
-//!     let builder = NodeBuilder::new("data", Membership::Static { number: 1, peers }, "127.0.0.1:16379");
-//!     let node = builder.leader_priority(50).start(Components::real()).await?;
-//!     node.serving().await?;
+//!     let node = quorate::Node::open("data").await?;
 //!
 //!     let client = node.client();
 //!     client.set("greeting", "hello").await?;
