@@ -18,7 +18,7 @@ use crate::parts::{Departure, Replication, Stage};
 use crate::replication::health::NotReady;
 use crate::requests::chain::ChainLink;
 use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
-use crate::requests::internal_requests;
+use crate::requests::{coalesce, internal_requests};
 use crate::session::{self, Admission, Backend, DataSummary, NodeFacts, ReadMode, ServerContext, StartWait};
 
 /// For this long after its start, a node holds requests instead of replying `-LOADING`. That covers a restart with little
@@ -69,7 +69,10 @@ impl Backend for Node {
     }
 
     async fn send_submitted(&self, is_always_polled: bool) {
-        if let Some(replication) = self.inner.replication.get() {
+        let Some(replication) = self.inner.replication.get() else { return };
+        if !is_always_polled && coalesce::is_skipping() {
+            replication.batcher.send_in_background(&self.inner.tasks.handle);
+        } else {
             replication.batcher.send_submitted(is_always_polled).await;
         }
     }

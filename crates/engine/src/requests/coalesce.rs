@@ -7,15 +7,20 @@ tokio::task_local! {
     static SKIPPING: ();
 }
 
-/// Runs an in-process call without coalescing. Its application may stop polling it, or block the thread, and the
+/// Runs an in-process call without that yield. Its application may stop polling it, or block the thread, and the
 /// requests of all other clients would wait for that.
 pub(crate) fn skipping<F: Future>(call: F) -> impl Future<Output = F::Output> {
     SKIPPING.scope((), call)
 }
 
+/// Returns whether the caller runs within [`skipping`].
+pub(crate) fn is_skipping() -> bool {
+    SKIPPING.try_with(|()| ()).is_ok()
+}
+
 /// Runs `then` once all ready connections have been served, or when the caller is dropped.
 pub(crate) async fn after_all_ready(then: impl FnOnce()) {
-    if SKIPPING.try_with(|()| ()).is_ok() {
+    if is_skipping() {
         return then();
     }
     let _guard = scopeguard::guard((), |()| then());

@@ -1,11 +1,13 @@
 //! The batcher's entry: admits a group to the queue, and has the queue sent.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::Flag;
 use quorate_mutations::Mutation;
 use quorate_resp::Request;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::{Batcher, Inner, OVERLOADED, PendingGroup, TOO_LARGE, TOO_LARGE_FOR_DISK};
@@ -115,6 +117,23 @@ impl Batcher {
                 || command.keys.is_empty() && command.flags.has(Flag::Write)
                 || request.args().skip(1).any(|argument| keys.contains(&argument))
         })
+    }
+
+    /// Leaves the sending to a task of the node. Groups gather until it runs, and none depends on its submitter.
+    pub(crate) fn send_in_background(self: &Arc<Self>, runtime: &Handle) {
+        {
+            let mut inner = self.lock();
+            if inner.is_coalescing || inner.queued.is_empty() {
+                return;
+            }
+            inner.is_coalescing = true;
+        }
+        let batcher = Arc::clone(self);
+        runtime.spawn(coalesce::after_all_ready(move || {
+            let mut inner = batcher.lock();
+            inner.is_coalescing = false;
+            batcher.flush(&mut inner, Instant::now());
+        }));
     }
 
     /// Lets all ready tasks submit, and then sends what the limits allow. Those tasks leave that to a caller that
