@@ -56,7 +56,7 @@ impl Node {
 impl Backend for Node {
     async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
         let receipt = self.submit(group, ChainLink::default()).await?;
-        self.send_submitted(false).await;
+        self.send_submitted().await;
         self.acknowledge(receipt.await.unwrap_or(Err(Failure::Unknown))).await
     }
 
@@ -68,12 +68,12 @@ impl Backend for Node {
         receipt.map_err(|failure| replication.with_cause(failure))
     }
 
-    async fn send_submitted(&self, is_always_polled: bool) {
+    async fn send_submitted(&self) {
         let Some(replication) = self.inner.replication.get() else { return };
-        if !is_always_polled && coalesce::is_skipping() {
+        if coalesce::is_skipping() {
             replication.batcher.send_in_background(&self.inner.tasks.handle);
         } else {
-            replication.batcher.send_submitted(is_always_polled).await;
+            replication.batcher.send_submitted().await;
         }
     }
 

@@ -46,9 +46,8 @@ pub trait Backend: Send + Sync + 'static {
         }
     }
 
-    /// The second step: sends the submitted groups together. Other sessions may leave that to a caller that
-    /// `is_always_polled`.
-    fn send_submitted(&self, _is_always_polled: bool) -> impl Future<Output = ()> + Send {
+    /// The second step: sends the submitted groups together.
+    fn send_submitted(&self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
 

@@ -242,7 +242,7 @@ fn now() -> Millis {
 impl Backend for InMemoryBackend {
     async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
         let receipt = self.submit(group, ChainLink::default()).await?;
-        self.send_submitted(false).await;
+        self.send_submitted().await;
         receipt.await.unwrap_or(Err(Failure::Unknown))
     }
 
@@ -255,9 +255,8 @@ impl Backend for InMemoryBackend {
         self.batcher.submit(group, link, false).await
     }
 
-    async fn send_submitted(&self, _is_always_polled: bool) {
-        // Each caller applies its own batch, so none may leave the sending to another.
-        self.batcher.send_submitted(false).await;
+    async fn send_submitted(&self) {
+        self.batcher.send_submitted().await;
         self.apply_sent();
     }
 

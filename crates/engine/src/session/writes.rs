@@ -49,7 +49,7 @@ impl<B: Backend> Session<B> {
 
     async fn send_submitted(&mut self) {
         if self.submitted.take_unsent() {
-            self.backend.send_submitted(!self.login.is_trusted()).await;
+            self.backend.send_submitted().await;
         }
     }
 

@@ -28,7 +28,7 @@ impl Batcher {
     /// See [`Failure`]: a rejected group is never executed, and an unknown one may be.
     pub(crate) async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
         let receipt = self.submit(group, ChainLink::default(), false).await?;
-        self.send_submitted(false).await;
+        self.send_submitted().await;
         receipt.await.unwrap_or(Err(Failure::Unknown))
     }
 
@@ -119,38 +119,30 @@ impl Batcher {
         })
     }
 
-    /// Leaves the sending to a task of the node. Groups gather until it runs, and none depends on its submitter.
-    pub(crate) fn send_in_background(self: &Arc<Self>, runtime: &Handle) {
-        {
-            let mut inner = self.lock();
-            if inner.is_coalescing || inner.queued.is_empty() {
-                return;
-            }
-            inner.is_coalescing = true;
+    /// Lets all ready connections submit, and then sends what the limits allow.
+    pub(crate) async fn send_submitted(&self) {
+        if self.begin_coalescing() {
+            coalesce::after_all_ready(|| self.end_coalescing()).await;
         }
-        let batcher = Arc::clone(self);
-        runtime.spawn(coalesce::after_all_ready(move || {
-            let mut inner = batcher.lock();
-            inner.is_coalescing = false;
-            batcher.flush(&mut inner, Instant::now());
-        }));
     }
 
-    /// Lets all ready tasks submit, and then sends what the limits allow. Those tasks leave that to a caller that
-    /// `is_always_polled`, which a future of an embedding application may not be.
-    pub(crate) async fn send_submitted(&self, is_always_polled: bool) {
-        {
-            let mut inner = self.lock();
-            if inner.is_coalescing || inner.queued.is_empty() {
-                return;
-            }
-            inner.is_coalescing = is_always_polled;
+    /// Like [`Batcher::send_submitted`], but on a task of the node, so that no group depends on the caller being polled.
+    pub(crate) fn send_in_background(self: &Arc<Self>, runtime: &Handle) {
+        if self.begin_coalescing() {
+            let batcher = Arc::clone(self);
+            runtime.spawn(coalesce::after_all_ready(move || batcher.end_coalescing()));
         }
-        coalesce::after_all_ready(|| {
-            let mut inner = self.lock();
-            inner.is_coalescing &= !is_always_polled;
-            self.flush(&mut inner, Instant::now());
-        })
-        .await;
+    }
+
+    /// Returns whether it is up to the caller to send the queued groups.
+    fn begin_coalescing(&self) -> bool {
+        let mut inner = self.lock();
+        !inner.queued.is_empty() && !std::mem::replace(&mut inner.is_coalescing, true)
+    }
+
+    fn end_coalescing(&self) {
+        let mut inner = self.lock();
+        inner.is_coalescing = false;
+        self.flush(&mut inner, Instant::now());
     }
 }

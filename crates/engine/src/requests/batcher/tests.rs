@@ -74,7 +74,7 @@ fn begin(batcher: &Arc<Batcher>, bytes: usize) -> Task {
     let batcher = batcher.clone();
     tokio::spawn(async move {
         let receipt = batcher.submit(group(bytes), ChainLink::default(), false).await?;
-        batcher.send_submitted(true).await;
+        batcher.send_submitted().await;
         receipt.await.unwrap_or(Err(Failure::Unknown))
     })
 }

@@ -1,6 +1,5 @@
 //! Groups of one connection that are outstanding together.
 
-use futures_util::FutureExt;
 use tokio::time::advance;
 
 use super::*;
@@ -40,15 +39,4 @@ async fn a_resend_leaves_out_the_groups_behind_a_dropped_one() {
         batcher.connect(Some(Box::new(leader.clone())));
         assert_eq!([0, 1, 2, 3, 4, 5].map(|copy| leader.requests(copy)), [1, 1, 1, 0, 0, 1]);
     }
-}
-
-#[tokio::test]
-async fn a_write_that_is_not_polled_delays_no_other() {
-    let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
-    batcher.connect(Some(Box::new(leader.clone())));
-    let mut suspended = std::pin::pin!(batcher.write(group(1)));
-    assert!(suspended.as_mut().now_or_never().is_none());
-    let _receipt = batcher.submit(group(1), ChainLink::default(), false).await;
-    batcher.send_submitted(true).await;
-    assert_eq!(leader.sequences(), [1]);
 }
