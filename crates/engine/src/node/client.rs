@@ -126,7 +126,7 @@ impl Client {
     /// # Errors
     /// See [`ClientError`]. An error reply is returned as [`ClientError::Reply`].
     pub async fn execute<A: AsRef<[u8]>>(&self, args: &[A]) -> Result<Value, ClientError> {
-        let request = Request::from_args(args);
+        let request = to_request(args);
         only_reply(self.connection.call(vec![request]).await?)
     }
 
@@ -215,6 +215,12 @@ impl Client {
             _ => Err(ClientError::Type("an integer")),
         }
     }
+}
+
+/// A command without a name gets the error of an unknown one. The decoder passes no such request to a session.
+fn to_request(args: impl IntoIterator<Item: AsRef<[u8]>>) -> Request {
+    let request = Request::from_args(args);
+    if request.is_empty() { Request::from_args([""]) } else { request }
 }
 
 fn only_reply(mut replies: Vec<Value>) -> Result<Value, ClientError> {

@@ -113,3 +113,10 @@ async fn tasks_that_share_a_client_get_their_own_replies() {
     completes(join_all(tasks)).await.into_iter().for_each(Result::unwrap);
     site.stop().await;
 }
+
+#[tokio::test]
+async fn a_command_without_a_name_gets_an_error() {
+    let (site, empty): (_, [&str; 0]) = (Site::single().await, []);
+    assert_eq!(site.client().execute(&empty).await.unwrap_err().code(), Some("ERR"));
+    assert_eq!(site.client().transaction([empty]).await.unwrap_err().code(), Some("ERR"));
+}

@@ -7,7 +7,7 @@ use std::marker::PhantomData;
 use quorate_resp::{Request, Value};
 
 use super::connection::Turn;
-use super::{Client, ClientError, PARTIAL_EFFECT, only_reply};
+use super::{Client, ClientError, PARTIAL_EFFECT, only_reply, to_request};
 
 /// An optimistic transaction, started by [`Client::watch`]. Its commands run on one connection until
 /// [`Watch::commit`]. Other calls of that client wait meanwhile, so read with [`Watch::execute`].
@@ -68,7 +68,7 @@ impl Watch<'_> {
     /// # Errors
     /// See [`ClientError`]. An error reply is returned as [`ClientError::Reply`].
     pub async fn execute<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, ClientError> {
-        only_reply(self.round_trip(vec![Request::from_args(args)]).await?)
+        only_reply(self.round_trip(vec![to_request(args)]).await?)
     }
 
     /// Executes commands atomically if no watched key was modified. Otherwise executes nothing and returns `None`.
@@ -106,7 +106,7 @@ impl Drop for Watch<'_> {
 
 fn transaction_requests(commands: impl IntoIterator<Item: IntoIterator<Item: AsRef<[u8]>>>) -> Vec<Request> {
     let mut requests = vec![Request::from_args(["MULTI"])];
-    requests.extend(commands.into_iter().map(Request::from_args));
+    requests.extend(commands.into_iter().map(to_request));
     requests.push(Request::from_args(["EXEC"]));
     requests
 }
