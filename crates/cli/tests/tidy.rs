@@ -233,13 +233,10 @@ fn no_shipped_crate_enables_mutations() {
 
 /// Cargo unifies features, so those of the library's dependencies apply to the whole application.
 #[test]
-fn the_workspace_forces_no_log_level_or_tls_provider_on_applications() {
+fn the_workspace_forces_no_log_level_on_applications() {
     let manifest: Table = read("Cargo.toml").parse().expect("a valid manifest");
-    let shared = &manifest["workspace"]["dependencies"];
-    for (name, feature) in [("tracing", "max_level"), ("rustls", "ring"), ("tokio-rustls", "ring")] {
-        assert!(!shared[name].to_string().contains(feature), "{name} = {}", shared[name]);
-    }
-    assert_eq!(shared["quorate-tls"]["default-features"].as_bool(), Some(false));
+    let tracing = &manifest["workspace"]["dependencies"]["tracing"];
+    assert!(!tracing.to_string().contains("max_level"), "tracing = {tracing}");
 }
 
 #[test]

@@ -75,8 +75,6 @@ impl NodeBuilder {
     /// Requires mutual TLS between the nodes, in place of [`Components::tls`]. The arguments are PEM files: this node's
     /// certificate, which must be valid for the host of its advertised address; its key; and the cluster's CA. The node
     /// reloads them when they change.
-    ///
-    /// Without the Cargo feature `ring`, install a default provider of rustls before the node starts.
     pub fn peer_tls(
         mut self,
         cert: impl Into<PathBuf>,
@@ -128,12 +126,6 @@ impl NodeBuilder {
 }
 
 fn load_peer_tls(files: Files) -> Result<Arc<Peers>, Error> {
-    if !quorate_tls::has_provider() {
-        return Err(invalid(
-            "peer-tls: rustls has no crypto provider; call CryptoProvider::install_default first, or enable the \
-             feature `ring` of quorate-node",
-        ));
-    }
     Peers::load(PeersOptions { files, both: false }).map_err(|error| {
         let cause = std::error::Error::source(&error).map_or_else(String::new, |cause| format!(": {cause}"));
         invalid(format!("peer-tls: {error}{cause}"))

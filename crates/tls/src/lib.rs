@@ -47,27 +47,8 @@ pub type Stream<S> = tokio_rustls::TlsStream<S>;
 /// The first byte of every TLS connection (a handshake record). No RESP, HTTP or peer connection starts with it.
 pub const FIRST_BYTE: u8 = 0x16;
 
-/// Returns whether there is a crypto provider: `ring`, or without that feature the process-wide default.
-#[must_use]
-pub fn has_provider() -> bool {
-    cfg!(feature = "ring") || CryptoProvider::get_default().is_some()
-}
-
-/// Returns the crypto provider. It is passed explicitly, because the process-wide default belongs to the application.
-///
-/// # Panics
-/// Unless [`has_provider`] is true.
+/// Returns the crypto provider. It is passed explicitly, because the process-wide default could be set twice.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
-    #[cfg(feature = "ring")]
-    {
-        Arc::new(rustls::crypto::ring::default_provider())
-    }
-    #[cfg(not(feature = "ring"))]
-    {
-        Arc::clone(
-            CryptoProvider::get_default()
-                .expect("without the feature `ring`, a rustls provider is installed"),
-        )
-    }
+    Arc::new(rustls::crypto::ring::default_provider())
 }

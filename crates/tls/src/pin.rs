@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, OtherError, SignatureScheme};
-use sha2::{Digest, Sha256};
 
 use crate::x509::Certificate;
 use crate::{Error, files, provider};
@@ -48,7 +48,9 @@ impl Pin {
     }
 
     fn of(certificate: &[u8]) -> Pin {
-        Pin(Sha256::digest(certificate).into())
+        // rustls exposes its hash functions through the cipher suites only.
+        let sha256 = TLS13_AES_128_GCM_SHA256.tls13().expect("a TLS 1.3 suite").common.hash_provider;
+        Pin(sha256.hash(certificate).as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
 }
 
