@@ -62,7 +62,8 @@ impl<B: Backend> Session<B> {
             is_no_op && self.submitted.groups().all(|group| group.is_no_op) && !self.is_behind_write(leading);
         let mut plan = self.plan_group(bytes_max);
         let is_first = leading == 0 && self.submitted.is_empty();
-        if skips_log || !is_first && !(self.may_overlap() && self.may_join(leading, plan)) {
+        let may_submit = is_first || self.may_overlap() && self.may_join(leading, plan);
+        if skips_log || !may_submit {
             let flow = Box::pin(self.reply_without_log(skips_log)).await;
             if flow != Flow::Continue || self.pending.is_empty() {
                 return flow;
