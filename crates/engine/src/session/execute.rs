@@ -253,7 +253,10 @@ impl<B: Backend> Session<B> {
                 Step::Taken
             }
             Route::Session(kind) => {
-                if matches!(kind, SessionCommand::Hello | SessionCommand::Quit) {
+                use SessionCommand::{Hello, Quit, Subscribe, Unsubscribe};
+                if matches!(kind, Hello | Quit | Subscribe(_) | Unsubscribe(_))
+                    && !self.has_outstanding_writes()
+                {
                     self.finish_pushes();
                 }
                 let flow = self.session_command(kind, stats, &request, silent).await;

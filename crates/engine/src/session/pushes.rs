@@ -36,7 +36,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Outputs the pushes of all applied entries, before the connection ends or changes its protocol.
+    /// Outputs the pushes of all applied entries, before the connection ends, or changes its protocol or subscriptions.
     pub(super) fn finish_pushes(&mut self) {
         self.drain_pushes();
         self.take_pushes();

@@ -190,3 +190,11 @@ async fn messages_precede_a_change_of_protocol_and_the_end_of_the_connection() {
         assert!(output.starts_with(":1|>3|$7|message|$1|c|$1|m|"), "{last}: {output}");
     }
 }
+
+#[tokio::test]
+async fn messages_of_completed_writes_precede_a_confirmation_without_a_change() {
+    let mut client = TestClient::new();
+    client.run("HELLO 3\nSUBSCRIBE c").await;
+    let output = client.run("PUBLISH c m\nWATCH k\nSUBSCRIBE c").await;
+    assert_eq!(output, ":1|+OK|>3|$7|message|$1|c|$1|m|>3|$9|subscribe|$1|c|:1|");
+}
