@@ -134,7 +134,7 @@ pub(crate) fn frees_data(slots: &[Slot], state: &State) -> bool {
 }
 
 /// Returns the commands of a group that go through the log.
-pub(super) fn writes(slots: &[Slot]) -> impl Iterator<Item = (DbIndex, &'static Command, &Request)> {
+pub(crate) fn writes(slots: &[Slot]) -> impl Iterator<Item = (DbIndex, &'static Command, &Request)> {
     slots.iter().flat_map(|slot| {
         let (single, queued) = match slot {
             Slot::Write { db, command, request, .. } | Slot::Wait { db, command, request, .. } => {

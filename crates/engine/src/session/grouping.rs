@@ -12,6 +12,7 @@ use super::Session;
 use super::backend::Backend;
 use super::execute::{ArgList, GROUP_READS_MAX, OUTPUT_BYTES_PAUSE};
 use super::pending::{read_count, request_bytes};
+use crate::requests::disk_admission::writes;
 use crate::requests::group::Slot;
 
 /// A reply that cannot exceed this is never measured.
@@ -40,6 +41,37 @@ pub(super) struct Plan {
     pub(super) reply_bytes: usize,
 }
 
+/// The keys of large writes, with their sizes. The state cannot show those values before the writes are applied.
+#[derive(Debug, Default)]
+pub(super) struct LargeWrites(Vec<(Box<[u8]>, usize)>);
+
+impl LargeWrites {
+    /// Finds them in slots whose requests have `request_bytes` together. The keys of a write share its size equally.
+    pub(super) fn of(slots: &[Slot], request_bytes: usize) -> LargeWrites {
+        let mut large = LargeWrites::default();
+        if request_bytes <= MEASURED_BYTES_MIN {
+            return large;
+        }
+        for (_, command, request) in
+            writes(slots).filter(|(.., request)| request.frame_bytes() > MEASURED_BYTES_MIN)
+        {
+            let args: ArgList<'_> = request.args().collect();
+            let keys = quorate_commands::keys(command, Args::new(&args)).unwrap_or_default();
+            let bytes = request.frame_bytes() / keys.len().max(1);
+            if bytes > MEASURED_BYTES_MIN {
+                large.0.extend(keys.iter().map(|key| (args[key.index].into(), bytes)));
+            }
+        }
+        large
+    }
+
+    /// Returns the size of the largest write to a key that this read names.
+    fn bytes_for(&self, read: &Request) -> usize {
+        let named = self.0.iter().filter(|(key, _)| read.args().skip(1).any(|argument| argument == &**key));
+        named.map(|(_, bytes)| *bytes).max().unwrap_or(0)
+    }
+}
+
 impl<B: Backend> Session<B> {
     /// The expected replies that one group may have, and all submitted groups together before the session waits.
     pub(super) fn reply_bytes_max(&self) -> usize {
@@ -53,10 +85,15 @@ impl<B: Backend> Session<B> {
         let usual = self.pending.read_reply_bytes();
         let small = (bytes_max / (2 * GROUP_READS_MAX)).max(MEASURED_BYTES_MIN);
         let largest = self.backend.context().memory.largest_entry_bytes();
+        let pending = LargeWrites::of(slots, self.pending.bytes());
+        let written = |read: &Request| {
+            let submitted = self.submitted.groups().map(|group| group.large_writes.bytes_for(read));
+            submitted.fold(pending.bytes_for(read), usize::max)
+        };
         let mut may_be_large = false;
         let unmeasured = plan(slots, bytes_max, usual, |_, _, request| {
             may_be_large |= largest.saturating_mul(request.len()) > small;
-            0
+            written(request)
         });
         if !may_be_large {
             return unmeasured;
@@ -66,11 +103,15 @@ impl<B: Backend> Session<B> {
                 let args: ArgList<'_> = request.args().collect();
                 let args = Args::new(&args);
                 let at_most = work_bytes(state, db, command, args);
-                if at_most <= small { 0 } else { measure(state, db, command, args).unwrap_or(at_most) }
+                let stored =
+                    if at_most <= small { 0 } else { measure(state, db, command, args).unwrap_or(at_most) };
+                stored.max(written(request))
             })
         });
         measured.unwrap_or_else(|| {
-            plan(slots, bytes_max, usual, |_, _, _| largest.min(bytes_max / UNMEASURED_READS_MIN))
+            plan(slots, bytes_max, usual, |_, _, request| {
+                largest.min(bytes_max / UNMEASURED_READS_MIN).max(written(request))
+            })
         })
     }
 }

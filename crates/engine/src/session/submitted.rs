@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
-use super::grouping::Plan;
+use super::grouping::{LargeWrites, Plan};
 use super::unavailable::FallbackReply;
 use super::{GROUP_BYTES_MAX, GROUP_READS_MAX};
 use crate::clients::memory::Charge;
@@ -24,6 +24,7 @@ const GROUP_OVERHEAD_BYTES: usize = 1024;
 #[derive(Debug)]
 pub(super) struct SubmittedGroup {
     pub(super) plan: Plan,
+    pub(super) large_writes: LargeWrites,
     pub(super) fallbacks: Vec<FallbackReply>,
     pub(super) classes: ClassCounts,
     pub(super) started: Instant,

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use quorate_commands::{Command, Error, Flag};
 
 use super::backend::{Admission, Backend, ReadMode};
-use super::grouping::{Content, Plan, is_plain_read};
+use super::grouping::{Content, LargeWrites, Plan, is_plain_read};
 use super::submitted::{Submitted, SubmittedGroup};
 use super::unavailable::fallback_replies;
 use super::{COUNTED_CHUNK_BYTES_MIN, Flow, Session};
@@ -119,6 +119,7 @@ impl<B: Backend> Session<B> {
         let is_tracked = |command: &Command| command.flags.has(Flag::Readonly) || command.runs_script;
         let group = SubmittedGroup {
             plan,
+            large_writes: LargeWrites::of(&slots, plan.request_bytes),
             fallbacks,
             classes: count_classes(&slots),
             started: Instant::now(),

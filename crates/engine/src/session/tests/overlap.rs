@@ -137,6 +137,19 @@ async fn only_large_replies_divide_a_pipeline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_large_value_divides_its_reads_before_it_is_applied() {
+    let write = format!("SET page {}\n", "p".repeat(500_000));
+    for (read, is_divided) in [("GET page", true), ("GET other", false)] {
+        let reads = format!("INCR n\n{read}\n").repeat(20);
+        for inputs in [&[write.as_str(), &reads][..], &[(write.clone() + &reads).as_str()]] {
+            let mut client = held("").await;
+            client.backend().limit_client_bytes(8 << 20);
+            assert_eq!(client.takes(inputs).await, !is_divided, "{read}, in {} inputs", inputs.len());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_write_that_looks_like_a_no_op_follows_a_submitted_write_to_its_key() {
     let mut first = held("").await;
     let mut second = TestClient::to(&first.backend());

@@ -57,6 +57,23 @@ async fn a_half_closed_client_gets_its_replies() {
 }
 
 #[tokio::test]
+async fn the_write_of_a_closed_client_runs_behind_a_command_that_waits() {
+    let served = TestServer::new().await;
+    let mut wire = served.connect().await;
+    served.backend.hold();
+    wire.send("INCR n\r\n").await;
+    until("the first write is submitted", || served.backend.rounds().1 == 1).await;
+    wire.send("INFO\r\nINCR n\r\n").await;
+    drop(wire);
+    let mut other = served.connect().await;
+    other.check("PING", "+PONG\r\n").await;
+    served.backend.release();
+    until("the client is gone", || served.backend.context().clients.len() == 1).await;
+    other.check("GET n", "$1\r\n2\r\n").await;
+    served.stop().await;
+}
+
+#[tokio::test]
 async fn quit_replies_and_closes() {
     let served = TestServer::new().await;
     let mut wire = served.connect().await;
