@@ -16,7 +16,7 @@ impl ConnectedClient {
             (self.monitoring.load(Relaxed), 'O'),
             (self.is_subscribed(), 'P'),
             (self.queued.load(Relaxed) >= 0, 'x'),
-            (self.blocked.load(Relaxed), 'b'),
+            (self.is_blocked(), 'b'),
             (self.tracking.load(Relaxed) > 0, 't'),
             (self.has_broken_redirect(), 'R'),
             (self.tracks_by_prefix.load(Relaxed), 'B'),

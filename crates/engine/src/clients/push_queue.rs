@@ -260,11 +260,7 @@ impl ConnectedClient {
 
     /// Returns whether the client is blocked and can receive pushes meanwhile. For the connection's own task.
     pub fn is_between_replies(&self) -> bool {
-        self.is_between_replies.load(Relaxed)
-    }
-
-    pub(crate) fn set_between_replies(&self, between: bool) {
-        self.is_between_replies.store(between, Relaxed);
+        self.blocking.is_between_replies()
     }
 
     /// Takes the pushes that precede the blocked request's reply.

@@ -12,11 +12,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use quorate_commands::{Ticket, Unblock, User, Users};
+use quorate_commands::{User, Users};
 use quorate_resp::Protocol;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
+use super::blocked::{Blocked, BlockingState};
 use super::buffer_limits::LimitDisconnections;
 use super::key_sampler::SampleRng;
 use super::memory::{ClientMemory, ClientUsage};
@@ -94,23 +95,7 @@ pub struct ConnectedClient {
     pub(crate) no_evict: AtomicBool,
     pub(crate) no_touch: AtomicBool,
     pub(crate) closing: AtomicBool,
-    pub(crate) blocked: AtomicBool,
-    /// It is blocked in the replicated state, so an element may already have been popped for it.
-    pub(crate) is_blocked_in_log: AtomicBool,
-    /// It is blocked and all earlier replies have been taken, so pushes may be written. Used only by its own task.
-    pub(crate) is_between_replies: AtomicBool,
-    /// The ticket of its blocked request, or 0.
-    pub(crate) ticket: AtomicU64,
-    /// The ticket of a pending delivery that its session has not yet taken over, or 0.
-    pub(crate) served_ticket: AtomicU64,
-    /// The tickets of pending deliveries whose replies are being written.
-    pub(crate) unwritten: Mutex<Vec<Ticket>>,
-    /// Whether `unwritten` is non-empty.
-    pub(crate) has_unwritten: AtomicBool,
-    /// Whether it had to block for the last of those deliveries.
-    pub(crate) has_waited: AtomicBool,
-    /// Unblocks a request that is blocked only on this node.
-    pub(crate) unblock: Mutex<Option<oneshot::Sender<Unblock>>>,
+    pub(crate) blocking: BlockingState,
     /// The client has closed its sending side. A blocked client then counts as disconnected.
     pub input_ended: AtomicBool,
     /// Whether it still waits for its writes.
@@ -232,15 +217,7 @@ impl ClientRegistry {
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             closing: AtomicBool::new(false),
-            blocked: AtomicBool::new(false),
-            is_blocked_in_log: AtomicBool::new(false),
-            is_between_replies: AtomicBool::new(false),
-            ticket: AtomicU64::new(0),
-            served_ticket: AtomicU64::new(0),
-            unwritten: Mutex::default(),
-            has_unwritten: AtomicBool::new(false),
-            has_waited: AtomicBool::new(false),
-            unblock: Mutex::default(),
+            blocking: BlockingState::default(),
             input_ended: AtomicBool::new(false),
             presence: Presence::new(Arc::clone(&self.stalls)),
             over_output_limit: AtomicBool::new(false),
@@ -379,15 +356,18 @@ impl ConnectedClient {
         self.executing.store(executing, SeqCst);
     }
 
-    pub(crate) fn set_blocked(&self, blocked: bool) {
-        self.blocked.store(blocked, SeqCst);
-        if !blocked {
-            // The client has requested this wait, so the requests behind it are not late.
-            self.presence.renew();
-        }
-        if blocked && self.is_revoked() {
+    /// Marks the client as blocked. A client whose access was revoked is closed instead of waiting.
+    pub(crate) fn begin_blocking(&self, how: Blocked) {
+        self.blocking.begin(how);
+        if self.is_revoked() {
             self.kill();
         }
+    }
+
+    pub(crate) fn end_blocking(&self) {
+        self.blocking.end();
+        // The client has requested this wait, so the requests behind it are not late.
+        self.presence.renew();
     }
 
     /// Returns whether [`ConnectedClient::kill`] was called.
@@ -465,12 +445,12 @@ impl ConnectedClient {
 
     /// Returns whether a request is blocked or paused.
     pub fn is_blocked(&self) -> bool {
-        self.blocked.load(SeqCst)
+        self.blocking.is_blocked()
     }
 
     /// Returns whether it is blocked only on this node, so that closing the connection loses nothing.
     pub fn is_blocked_locally(&self) -> bool {
-        self.is_blocked() && !self.is_blocked_in_log.load(Relaxed)
+        self.blocking.is_blocked_locally()
     }
 
     /// Returns the names that the client has set.

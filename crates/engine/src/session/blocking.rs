@@ -10,11 +10,11 @@
 //! - A blocked client receives pushes at once. Pushes from log positions before its wake-up precede its reply.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Args, Command, Error, Read, Ticket, UNBLOCKED, Unblock};
+use quorate_commands::{Args, Command, Error, Read, UNBLOCKED, Unblock};
 use quorate_keyspace::Millis;
 use quorate_resp::{Protocol, Request};
 use tokio::sync::oneshot;
@@ -26,6 +26,7 @@ use super::expiry_check::reads_due_key;
 use super::registry::ConnectedClient;
 use super::{Flow, Session, remote_clients};
 use crate::apply::reading::ReadContext;
+use crate::clients::blocked::Blocked;
 use crate::requests::group::{BlockedClientHandle, Failure, RequestGroup, Slot, Style, Wake};
 
 /// Longer timeouts are treated as infinite.
@@ -50,13 +51,11 @@ impl<B: Backend> Drop for ReplicatedBlockGuard<B> {
     fn drop(&mut self) {
         // Close the channel before reading the ticket. The apply task uses the opposite order.
         self.wake = None;
-        let ticket = self.client.ticket.swap(0, SeqCst);
-        if ticket != 0 {
-            self.backend.abandon(Ticket(ticket));
+        if let Some(ticket) = self.client.blocking.take_waiter() {
+            self.backend.abandon(ticket);
         }
-        let served = self.client.served_ticket.swap(0, SeqCst);
-        if served != 0 {
-            self.backend.settle(Ticket(served), false);
+        if let Some(delivery) = self.client.blocking.take_served() {
+            self.backend.settle(delivery, false);
         }
     }
 }
@@ -69,10 +68,8 @@ pub(super) struct LocalBlockGuard<'a> {
 
 impl<'a> LocalBlockGuard<'a> {
     pub(super) fn new(client: &'a ConnectedClient) -> LocalBlockGuard<'a> {
-        let (unblock, unblocked) = oneshot::channel();
-        *client.unblock.lock() = Some(unblock);
-        client.set_blocked(true);
-        client.set_between_replies(true);
+        let unblocked = client.blocking.accept_unblock();
+        client.begin_blocking(Blocked::Locally);
         LocalBlockGuard { client, unblocked }
     }
 
@@ -87,7 +84,7 @@ impl<'a> LocalBlockGuard<'a> {
 
     /// Stops accepting `CLIENT UNBLOCK`. Returns an unblock that has just won the race: its caller got the reply 1.
     pub(super) async fn finish(&mut self) -> Option<Unblock> {
-        if self.client.unblock.lock().take().is_some() {
+        if self.client.blocking.stop_accepting_unblock() {
             return None;
         }
         (&mut self.unblocked).await.ok()
@@ -96,9 +93,8 @@ impl<'a> LocalBlockGuard<'a> {
 
 impl Drop for LocalBlockGuard<'_> {
     fn drop(&mut self) {
-        self.client.set_between_replies(false);
-        self.client.set_blocked(false);
-        *self.client.unblock.lock() = None;
+        self.client.end_blocking();
+        self.client.blocking.stop_accepting_unblock();
     }
 }
 
@@ -155,7 +151,7 @@ impl<B: Backend> Session<B> {
                 Err(until) => (deadline, has_waited) = (Some(until), true),
             }
         };
-        self.client.has_waited.store(has_waited, Relaxed);
+        self.client.blocking.note_reply(has_waited);
         self.output.reply.raw(&reply);
         Step::Taken
     }
@@ -185,9 +181,7 @@ impl<B: Backend> Session<B> {
             return Some(Wake::Unknown);
         }
         let client = self.client.handle();
-        client.is_blocked_in_log.store(true, Relaxed);
-        client.set_blocked(true);
-        client.set_between_replies(true);
+        client.begin_blocking(Blocked::InLog);
         let mut denied = None;
         let wake = loop {
             tokio::select! {
@@ -196,17 +190,16 @@ impl<B: Backend> Session<B> {
                 () = client.permissions_changed.notified(), if denied.is_none() => {}
             }
             denied = self.recheck_permission(command, request);
-            let ticket = client.ticket.load(SeqCst);
-            if denied.is_some() && ticket != 0 {
+            if denied.is_some()
+                && let Some(ticket) = client.blocking.waiter()
+            {
                 let (how, style) = (Unblock::Error, self.style(false));
-                let slot = Slot::Unblock { ticket: Ticket(ticket), how, style };
+                let slot = Slot::Unblock { ticket, how, style };
                 // If this write fails, the client stays blocked.
                 let _ = self.backend.write(vec![slot].into()).await;
             }
         };
-        client.set_between_replies(false);
-        client.set_blocked(false);
-        client.is_blocked_in_log.store(false, Relaxed);
+        client.end_blocking();
         match (wake, denied) {
             // Only an error is replaced: an element popped before the unblock was applied was popped with permission.
             (Some(Wake::Reply { reply, is_marked }), Some(denied)) if error_text(&reply).is_some() => {
@@ -378,13 +371,11 @@ fn parse_unblock(args: Args<'_>) -> Result<(u64, Unblock), Error> {
 /// Unblocks a client of this node. Returns 1, or 0 if it was not blocked.
 async fn unblock<B: Backend>(backend: &B, id: u64, how: Unblock) -> Result<i64, Failure> {
     let Some(client) = backend.context().clients.get(id) else { return Ok(0) };
-    let ticket = client.ticket.load(SeqCst);
-    if ticket == 0 {
-        let sender = client.unblock.lock().take();
-        return Ok(i64::from(sender.is_some_and(|sender| sender.send(how).is_ok())));
-    }
+    let Some(ticket) = client.blocking.waiter() else {
+        return Ok(i64::from(client.blocking.unblock_locally(how)));
+    };
     let style = Style { protocol: Protocol::Resp2, silent: false };
-    let slot = Slot::Unblock { ticket: Ticket(ticket), how, style };
+    let slot = Slot::Unblock { ticket, how, style };
     let reply = backend.write(vec![slot].into()).await?;
     Ok(i64::from(&reply[..] == b":1\r\n"))
 }

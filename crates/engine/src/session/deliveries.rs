@@ -3,7 +3,6 @@
 //! Invariant: an element is put back unless its reply was written.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 use quorate_commands::Ticket;
 use quorate_keyspace::Millis;
@@ -27,10 +26,7 @@ impl<B: Backend> Deliveries<B> {
         backend: &Arc<B>,
         client: &Registration,
     ) -> Result<(), Option<Millis>> {
-        let ticket = Ticket(client.served_ticket.swap(0, SeqCst));
-        if ticket == Ticket(0) {
-            return Ok(());
-        }
+        let Some(ticket) = client.blocking.take_served() else { return Ok(()) };
         // From here on, the element is put back if the session ends.
         let unflushed = self.0.get_or_insert_with(|| {
             let (backend, client) = (Arc::clone(backend), client.handle());
@@ -47,8 +43,7 @@ impl<B: Backend> Deliveries<B> {
     /// Moves the deliveries to the connection, when the session's output is taken for writing.
     pub(super) fn mark_writing(&mut self) {
         if let Some(unflushed) = self.0.as_deref_mut().filter(|unflushed| !unflushed.buffered.is_empty()) {
-            unflushed.client.unwritten.lock().append(&mut unflushed.buffered);
-            unflushed.client.has_unwritten.store(true, Relaxed);
+            unflushed.client.blocking.add_unwritten(&mut unflushed.buffered);
         }
     }
 }
@@ -74,13 +69,13 @@ impl<B: Backend> Drop for UnflushedDeliveries<B> {
 impl ConnectedClient {
     /// Returns whether the output being written has pending deliveries, which are put back if the client is gone.
     pub fn has_unwritten(&self) -> bool {
-        self.has_unwritten.load(Relaxed)
+        self.blocking.has_unwritten()
     }
 
     /// Like `has_unwritten`, but only if the client had to block. Such a client counts as gone once its input has
     /// ended.
     pub fn has_waited_for_unwritten(&self) -> bool {
-        self.has_unwritten() && self.has_waited.load(Relaxed)
+        self.blocking.has_waited_for_unwritten()
     }
 
     /// Acknowledges the pending deliveries, after all output taken from the session has been written.
@@ -91,8 +86,6 @@ impl ConnectedClient {
     }
 
     fn settle_all(&self, backend: &impl Backend, is_received: bool) {
-        self.has_unwritten.store(false, Relaxed);
-        let tickets = std::mem::take(&mut *self.unwritten.lock());
-        tickets.into_iter().for_each(|ticket| backend.settle(ticket, is_received));
+        self.blocking.take_unwritten().into_iter().for_each(|ticket| backend.settle(ticket, is_received));
     }
 }

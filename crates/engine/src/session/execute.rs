@@ -29,6 +29,7 @@ use super::call_meter::timing_waits;
 use super::stats::StatsIndex;
 use super::unavailable::Failed;
 use super::{Flow, Session};
+use crate::clients::blocked::Blocked;
 use crate::requests::group::Slot;
 
 /// The most requests in one group.
@@ -201,12 +202,10 @@ impl<B: Backend> Session<B> {
             return Step::Retry(request);
         }
         if is_paused {
-            self.client.set_blocked(true);
-            self.client.set_between_replies(true);
+            self.client.begin_blocking(Blocked::Locally);
             let context = self.backend.context();
             Box::pin(context.pause.hold(writes, &self.client, &context.clients.incidents)).await;
-            self.client.set_between_replies(false);
-            self.client.set_blocked(false);
+            self.client.end_blocking();
         }
         self.backend.context().key_sampler.observe(&self.client, self.db, command, &request);
         let silent = self.output.take_silent();

@@ -27,6 +27,7 @@ use super::backend::{Backend, ReadMode};
 use super::call_stats::error_text;
 use super::unavailable::Failed;
 use super::{Flow, Lost, Session, Target, replies};
+use crate::clients::blocked::Blocked;
 use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction, Watched};
 
 /// The most keys that are sent, and then deleted, in one round.
@@ -176,9 +177,9 @@ impl<B: Backend> Session<B> {
         if !migration.copy {
             let keys = migration.keys.iter().map(|wanted| (self.db, wanted.key.clone())).collect();
             // Mark the client as blocked, so that a disconnect cancels the wait.
-            self.client.set_blocked(true);
+            self.client.begin_blocking(Blocked::BehindReplies);
             guard = Some(context.hooks.migrate_locks.lock(keys).await);
-            self.client.set_blocked(false);
+            self.client.end_blocking();
         }
         loop {
             let now = backend.confirm_read(ReadMode::Index).await?;

@@ -8,7 +8,7 @@
 //!
 //! A waiter is replicated ([`quorate_commands::Waiters`]), but only its own node knows the connection behind it. The
 //! log decides when a waiter is unblocked, and `session::blocking` writes the reply. Stream reads block locally
-//! ([`readers`]).
+//! ([`readers`]). Each connection's side is a [`BlockingState`].
 //!
 //! Invariants: a registered client is woken exactly once. A waiter of this incarnation without a client is abandoned: a
 //! request to unblock it is resent until it is applied, across leader changes. No replicated state depends on this
@@ -16,6 +16,7 @@
 
 pub(crate) mod delivery_acks;
 mod readers;
+mod state;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use tokio::sync::{Notify, oneshot};
 use self::delivery_acks::DeliveryAcks;
 pub use self::readers::Reader;
 use self::readers::Readers;
+pub(crate) use self::state::{Blocked, BlockingState};
 use crate::clients::notifications::Notification;
 use crate::clients::registry::ConnectedClient;
 use crate::clients::style::Style;
@@ -110,7 +112,7 @@ impl BlockedClients {
         let Some((handle, style)) = handle else { return self.abandon(ticket) };
         let BlockedClientHandle { client, wake: waker, .. } = handle;
         // A closing session drops its receiver and then reads the ticket, so at least one side sees the other.
-        client.ticket.store(ticket.0, Ordering::SeqCst);
+        client.blocking.note_waiter(ticket);
         let blocked = BlockedClient { style, client, wake: waker };
         let mut inner = self.inner.lock();
         if inner.closed {
@@ -218,7 +220,7 @@ impl BlockedClients {
 }
 
 fn wake(blocked: BlockedClient, outcome: Wake) {
-    blocked.client.ticket.store(0, Ordering::SeqCst);
+    blocked.client.blocking.take_waiter();
     // A closed connection needs no wake-up.
     let _ = blocked.wake.send(outcome);
 }
@@ -250,7 +252,7 @@ impl<'a> UnblockContext<'a> {
         self.acks.add_pending(delivery);
         match handle {
             Some(BlockedClientHandle { client, wake, .. }) => {
-                client.served_ticket.store(delivery.ticket.0, Ordering::SeqCst);
+                client.blocking.note_served(delivery.ticket);
                 self.wakes.push((client, wake, None));
             }
             None => self.acks.ack(delivery.ticket, false),
@@ -283,7 +285,7 @@ impl<'a> UnblockContext<'a> {
             return None;
         };
         if let Some(delivery) = delivery {
-            client.served_ticket.store(delivery.0, Ordering::SeqCst);
+            client.blocking.note_served(delivery);
         }
         let outcome = match outcome {
             UnblockOutcome::Reply(_) if style.silent => Wake::Reply { reply: Bytes::new(), is_marked: false },
@@ -293,7 +295,7 @@ impl<'a> UnblockContext<'a> {
         };
         let is_marked = matches!(outcome, Wake::Reply { is_marked: true, .. });
         let marker = is_marked.then(|| Notification::Reply(Arc::clone(&client)));
-        client.ticket.store(0, Ordering::SeqCst);
+        client.blocking.take_waiter();
         self.wakes.push((client, wake, Some(outcome)));
         marker
     }
@@ -308,9 +310,8 @@ impl<'a> UnblockContext<'a> {
                 None => wake.is_closed(),
             };
             // A closing session drops its receiver and then reads its pending delivery, so at least one side sees it.
-            let delivery = if is_gone { client.served_ticket.swap(0, Ordering::SeqCst) } else { 0 };
-            if delivery != 0 {
-                self.acks.ack(Ticket(delivery), false);
+            if is_gone && let Some(delivery) = client.blocking.take_served() {
+                self.acks.ack(delivery, false);
             }
         }
     }
