@@ -18,18 +18,16 @@
 //!
 //! All read their settings from [`NodeConfig`]. No part can name the node: `node/inner.rs` wires them.
 
-pub mod backup;
 mod bootstrap;
 mod catch_up;
 mod clients;
-pub mod cluster_log;
 pub(crate) mod config;
 mod error;
 mod lifecycle;
+mod log_access;
 mod membership;
 mod memory;
 mod replication;
-pub mod retained;
 pub(crate) mod services;
 mod status;
 mod storage;
@@ -44,10 +42,11 @@ pub use self::config::NodeConfig;
 pub use self::error::Error;
 pub(crate) use self::lifecycle::{Departure, Lifecycle, REMOVED, Transition};
 pub use self::lifecycle::{Phase, Stage};
+pub(crate) use self::log_access::LogAccess;
+pub use self::log_access::{backup, cluster_log, retained};
 pub(crate) use self::membership::Member;
 pub(crate) use self::memory::Memory;
 pub(crate) use self::replication::{Replication, ReplicationCell};
-pub(crate) use self::retained::LogAccess;
 pub(crate) use self::status::Status;
 pub(crate) use self::storage::Storage;
 pub(crate) use self::supervisor::Supervisor;

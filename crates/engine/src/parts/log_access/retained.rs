@@ -4,7 +4,6 @@
 //! every node has the same ones.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 pub use quorate_raft::{Entry, LeaderId, Leadership, LogId};
@@ -12,12 +11,10 @@ use quorate_raft::{Log, SnapshotStore};
 pub use quorate_storage::ArchiveMarker;
 use quorate_storage::{EntryKind, SnapshotInfo};
 
-use super::cluster_log::RelayedFiles;
-use super::{Lifecycle, REMOVED, Replication, ReplicationCell, Storage, Tasks};
+use super::LogAccess;
 use crate::membership::admin::{Refusal, RefusalKind};
 use crate::membership::rules::{reject, unavailable};
-use crate::replication::peers::Peers;
-use crate::requests::group::Failure;
+use crate::parts::Replication;
 use quorate_machine::log::batch::EntryData;
 
 /// Why a node keeps entries and snapshots that it could delete. By default it keeps none.
@@ -69,17 +66,6 @@ pub fn entry_time_ms(entry: &Entry) -> Option<i64> {
     EntryData::decode(&entry.payload).ok().map(|data| data.timestamp().time.0)
 }
 
-/// Reads this node's log and snapshots, and those of its peers ([`super::cluster_log`]). [`Node`](crate::Node) has
-/// the documentation of each method.
-pub(crate) struct LogAccess {
-    pub(crate) relayed_files: RelayedFiles,
-    pub(crate) peers: Peers,
-    pub(crate) lifecycle: Arc<Lifecycle>,
-    pub(crate) storage: Arc<Storage>,
-    pub(crate) replication: ReplicationCell,
-    pub(crate) tasks: Tasks,
-}
-
 impl LogAccess {
     pub(crate) fn retained(&self) -> Result<Retained, Refusal> {
         let (replication, log, snapshots) = self.open_storage()?;
@@ -100,19 +86,6 @@ impl LogAccess {
         } else {
             Err(unavailable("a majority of voters has not fsynced the latest writes in time"))
         }
-    }
-
-    /// Waits until this node has applied every write that was acknowledged before the call.
-    pub(super) async fn apply_acknowledged(&self) -> Result<&Arc<Replication>, Refusal> {
-        let replication = self.replication.get().ok_or_else(|| unavailable("the node is starting"))?;
-        if self.lifecycle.is_removed() {
-            return Err(unavailable(REMOVED));
-        }
-        replication.read_index.wait(false).await.map_err(|failure| match failure {
-            Failure::Refused(text) => unavailable(text),
-            Failure::Unknown => unavailable("the node is stopping"),
-        })?;
-        Ok(replication)
     }
 
     pub(crate) fn read_log(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Refusal> {
