@@ -73,15 +73,15 @@ pub fn node_config(options: NodeOptions, components: Components, extensions: Ext
 #[doc(hidden)]
 impl Node {
     pub fn measure_memory_by(&self, measure: impl Fn() -> Option<u64> + Send + Sync + 'static) {
-        self.inner.status.allocated_bytes.get_or_init(|| Box::new(measure));
+        self.inner.status.measure_allocations_with(measure);
     }
 
     pub fn observe_batches(&self, observe: impl Fn(u64, (u64, u64), u64) + Send + Sync + 'static) {
-        self.inner.shared.batch_observer.get_or_init(|| Arc::new(observe));
+        self.inner.common.shared.batch_observer.get_or_init(|| Arc::new(observe));
     }
 
     pub fn observe_entries(&self, observe: impl Fn(LogId, Option<Vec<u64>>) + Send + Sync + 'static) {
-        self.inner.shared.entry_observer.get_or_init(|| Arc::new(observe));
+        self.inner.common.shared.entry_observer.get_or_init(|| Arc::new(observe));
     }
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
-use quorate_raft::{CallError, LeaderRejection, Members, NodeId, NodeInfo, Raft};
+use quorate_raft::{CallError, LeaderRejection, Members, NodeId, NodeInfo, PeerIdentity, Raft};
 
 use crate::apply::shared::SharedState;
 use crate::membership::admin::{Addresses, Call, Done, NodeReport, Refusal, RefusalKind};
@@ -58,21 +58,36 @@ pub(crate) trait LocalNode: Send + Sync + 'static {
 
 /// The cluster's administration on one node.
 pub(crate) struct Cluster {
-    pub(crate) me: NodeId,
-    pub(crate) cluster_id: u128,
-    pub(crate) raft: Raft,
-    pub(crate) shared: Arc<SharedState>,
-    pub(crate) peers: Peers,
-    pub(crate) local: Arc<dyn LocalNode>,
-    pub(crate) leader: Arc<Leader>,
-    pub(crate) batcher: Arc<Batcher>,
+    pub(super) me: NodeId,
+    cluster_id: u128,
+    pub(super) raft: Raft,
+    shared: Arc<SharedState>,
+    pub(super) peers: Peers,
+    pub(super) local: Arc<dyn LocalNode>,
+    leader: Arc<Leader>,
+    batcher: Arc<Batcher>,
     /// This node's `leader-priority`.
-    pub(crate) priority: u64,
+    priority: u64,
     /// Serialises membership changes.
-    pub(crate) change_lock: tokio::sync::Mutex<()>,
+    change_lock: tokio::sync::Mutex<()>,
 }
 
 impl Cluster {
+    /// The transport must already have this node's identity.
+    pub(crate) fn new(
+        raft: Raft,
+        batcher: Arc<Batcher>,
+        leader: Arc<Leader>,
+        shared: Arc<SharedState>,
+        peers: Peers,
+        local: Arc<dyn LocalNode>,
+        priority: u64,
+    ) -> Cluster {
+        let PeerIdentity { node: me, cluster: cluster_id, .. } = peers.transport().identity();
+        let change_lock = tokio::sync::Mutex::new(());
+        Cluster { me, cluster_id, raft, shared, peers, local, leader, batcher, priority, change_lock }
+    }
+
     /// Executes a call, here or on the responsible node. Boxed, because the future contains every admin operation.
     pub(crate) fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>> {
         self.dispatch(call).boxed()

@@ -10,15 +10,14 @@ use quorate_commands::{State, Ticket};
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_mutations::Mutation;
 
-use crate::apply::shared::NEVER_DUE;
 use crate::clients::blocked::Reader;
+use crate::cluster::Cluster;
 use crate::membership::admin::{Call, Durability};
 use crate::node::Node;
 use crate::parts::{Departure, Replication, Stage};
 use crate::replication::health::NotReady;
 use crate::requests::chain::ChainLink;
 use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
-use crate::requests::{coalesce, internal_requests};
 use crate::session::{self, Admission, Backend, DataSummary, NodeFacts, ReadMode, ServerContext, StartWait};
 
 /// For this long after its start, a node holds requests instead of replying `-LOADING`. That covers a restart with little
@@ -35,7 +34,7 @@ const RENAMED_TASKS: [(&str, &str); 5] = [
 
 impl Node {
     fn has_leader(&self) -> bool {
-        self.inner.replication.get().is_some_and(|replication| replication.probe.has_quorum())
+        self.inner.replication.get().is_some_and(|replication| replication.has_quorum())
     }
 
     fn replication_if_serving(&self) -> Result<&Replication, Failure> {
@@ -51,6 +50,11 @@ impl Node {
         };
         Err(Failure::Refused(refusal.into()))
     }
+
+    fn cluster_if_serving(&self) -> Result<&Cluster, Failure> {
+        self.replication_if_serving()?;
+        Ok(self.inner.cluster.get().expect("its cell is filled before that of replication"))
+    }
 }
 
 impl Backend for Node {
@@ -64,31 +68,27 @@ impl Backend for Node {
         let replication = self.replication_if_serving()?;
         // Boxed, because the future of every write would contain it.
         let frees_data = !self.has_log_space() && Box::pin(replication.frees_data(&group.slots)).await;
-        let receipt = replication.batcher.submit(group, link, frees_data).await;
+        let receipt = replication.submit(group, link, frees_data).await;
         receipt.map_err(|failure| replication.with_cause(failure))
     }
 
     async fn send_submitted(&self) {
         let Some(replication) = self.inner.replication.get() else { return };
-        if coalesce::is_skipping() {
-            replication.batcher.send_in_background(&self.inner.tasks.handle);
-        } else {
-            replication.batcher.send_submitted().await;
-        }
+        replication.send_submitted().await;
     }
 
     fn is_writing_to(&self, keys: &[&[u8]]) -> bool {
-        self.inner.replication.get().is_some_and(|replication| replication.batcher.is_writing_to(keys))
+        self.inner.replication.get().is_some_and(|replication| replication.is_writing_to(keys))
     }
 
     fn has_log_space(&self) -> bool {
-        !self.inner.peers.disks.restricts()
+        !self.inner.common.peers.disks.restricts()
     }
 
     async fn acknowledge(&self, outcome: Result<Bytes, Failure>) -> Result<Bytes, Failure> {
         let Some(replication) = self.inner.replication.get() else { return outcome };
         let replies = outcome.map_err(|failure| replication.with_cause(failure))?;
-        if let Some(index) = replication.shared.durability.unconfirmed()
+        if let Some(index) = self.inner.common.shared.durability.unconfirmed()
             && !replication.wait_on_disks(index).await
         {
             return Err(Failure::Unknown);
@@ -100,7 +100,7 @@ impl Backend for Node {
         let replication = self.replication_if_serving()?;
         let now = match mode {
             ReadMode::Index => {
-                replication.read_index.wait(false).await.map_err(|failure| replication.with_cause(failure))
+                replication.wait_read_index().await.map_err(|failure| replication.with_cause(failure))
             }
             ReadMode::Lease => replication.lease_read_index(None).await,
             ReadMode::Local => replication.confirm_local_read().await,
@@ -120,30 +120,25 @@ impl Backend for Node {
     }
 
     fn due_by(&self) -> Option<Millis> {
-        let replication = self.inner.replication.get()?;
-        let next = replication.shared.next_due();
-        if next == NEVER_DUE {
-            return None;
-        }
-        replication.leader.time.leader_upper_bound().filter(|by| next <= *by)
+        self.inner.replication.get()?.due_by()
     }
 
     async fn commit_tick(&self) {
         let Some(replication) = self.inner.replication.get() else { return };
-        internal_requests::refresh_timestamp(&replication.batcher).await;
+        replication.commit_tick().await;
     }
 
     fn time(&self) -> Millis {
         if Mutation::TimeBackwards.is_on() {
-            return self.inner.clock.now();
+            return self.inner.common.clock.now();
         }
-        let known = self.inner.replication.get().and_then(|replication| replication.leader.time.now());
+        let known = self.inner.replication.get().and_then(|replication| replication.cluster_time());
         // Before the first entry timestamp, only the state's clock is known.
         known.unwrap_or(Millis(i64::MIN))
     }
 
     fn abandon(&self, ticket: Ticket) {
-        self.inner.clients.blocked.abandon(ticket);
+        self.inner.common.blocked.abandon(ticket);
     }
 
     async fn claim(&self, ticket: Ticket) -> Result<(), Option<Millis>> {
@@ -153,58 +148,56 @@ impl Backend for Node {
 
     fn settle(&self, ticket: Ticket, is_received: bool) {
         if let Some(replication) = self.inner.replication.get() {
-            replication.batcher.acks().ack(ticket, is_received);
+            replication.settle_delivery(ticket, is_received);
         }
     }
 
     async fn query_other_nodes(&self, client: Option<u64>, request: Bytes) -> i64 {
-        let Some(replication) = self.inner.replication.get() else { return 0 };
-        replication.query_other_nodes(client, request).await
+        self.inner.clients.query_other_nodes(client, request).await
     }
 
     async fn clients_elsewhere(&self, kind: &[u8]) -> String {
-        let Some(replication) = self.inner.replication.get() else { return String::new() };
-        replication.remote_client_lines(Bytes::copy_from_slice(kind)).await
+        self.inner.clients.remote_client_lines(Bytes::copy_from_slice(kind)).await
     }
 
     fn dismiss(&self) {
-        self.inner.clients.blocked.dismiss();
+        self.inner.common.blocked.dismiss();
     }
 
     fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader {
-        self.inner.clients.blocked.readers().register(db, keys)
+        self.inner.common.blocked.readers().register(db, keys)
     }
 
     fn is_stopping(&self) -> bool {
-        self.inner.clients.blocked.is_closing()
+        self.inner.common.blocked.is_closing()
     }
 
     fn read_mode(&self) -> ReadMode {
-        self.inner.config.options.read_mode
+        self.inner.common.config.options.read_mode
     }
 
     fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
-        self.inner.shared.read(|replicated| f(&replicated.state))
+        self.inner.common.shared.read(|replicated| f(&replicated.state))
     }
 
     fn wait_to_read(&self) -> impl Future<Output = ()> + Send {
-        self.inner.shared.wait_to_read()
+        self.inner.common.shared.wait_to_read()
     }
 
     fn try_with_state<R>(&self, f: impl FnOnce(&State) -> R) -> Option<R> {
-        self.inner.shared.try_read(|replicated| f(&replicated.state))
+        self.inner.common.shared.try_read(|replicated| f(&replicated.state))
     }
 
     fn data_summary(&self) -> DataSummary {
-        self.inner.shared.summary()
+        self.inner.common.shared.summary()
     }
 
     /// Apply refreshes the context at the end of each entry.
     fn refresh_context(&self) {}
 
     async fn wait_for_start(&self, wait: StartWait) {
-        let hold = self.inner.config.options.limits.hold;
-        let uptime = self.inner.lifecycle.started.elapsed();
+        let hold = self.inner.common.config.options.limits.hold;
+        let uptime = self.inner.lifecycle.uptime();
         let remaining = match wait {
             StartWait::Short => START_PAUSE_MAX.min(hold).saturating_sub(uptime),
             StartWait::Login if !self.has_leader() => match self.inner.lifecycle.stage() {
@@ -220,12 +213,12 @@ impl Backend for Node {
             // After the timeout, the caller finds that the node is still starting.
             let _ = tokio::time::timeout(remaining, self.inner.lifecycle.wait_for_start()).await;
             // The periodic check misses the end of the start, which is long enough for a client to give up.
-            self.inner.context.clients.stalls.record(began);
+            self.inner.common.context.clients.stalls.record(began);
         }
     }
 
     fn context(&self) -> &ServerContext {
-        &self.inner.context
+        &self.inner.common.context
     }
 
     fn admission(&self) -> Admission {
@@ -245,12 +238,12 @@ impl Backend for Node {
         if self.inner.lifecycle.departure() == Departure::Draining {
             return Admission::Draining;
         }
-        if self.inner.shared.out_of_memory() {
+        if self.inner.common.shared.out_of_memory() {
             return Admission::OutOfMemory;
         }
         // Until the log can carry the memory pressure, each node protects itself from its own clients.
-        let is_under_pressure = self.inner.peers.is_under_pressure.load(Ordering::Relaxed)
-            && self.inner.shared.level() < State::MEMORY_BUDGET;
+        let is_under_pressure = self.inner.common.peers.is_under_pressure.load(Ordering::Relaxed)
+            && self.inner.common.shared.level() < State::MEMORY_BUDGET;
         if is_under_pressure { Admission::MemoryPressure { runs_scripts: true } } else { Admission::Open }
     }
 
@@ -259,15 +252,15 @@ impl Backend for Node {
     }
 
     async fn snapshot(&self) -> Result<(), String> {
-        let replication = self.replication_if_serving().map_err(|failure| failure.to_string())?;
-        let node = Some(replication.identity.node.0);
-        let taken = replication.cluster.call(Call::Snapshot { node }).await;
+        let cluster = self.cluster_if_serving().map_err(|failure| failure.to_string())?;
+        let node = self.id().map(|id| id.0);
+        let taken = cluster.call(Call::Snapshot { node }).await;
         taken.map(drop).map_err(|refusal| refusal.to_string())
     }
 
     async fn snapshot_in_background(&self) -> Result<(), String> {
-        let replication = self.replication_if_serving().map_err(|failure| failure.to_string())?;
-        replication.cluster.take_snapshot_in_background().await.map(drop).map_err(|error| error.to_string())
+        let cluster = self.cluster_if_serving().map_err(|failure| failure.to_string())?;
+        cluster.take_snapshot_in_background().await.map(drop).map_err(|error| error.to_string())
     }
 
     async fn durable(&self, here: bool, others: usize, until: Option<tokio::time::Instant>) -> (bool, usize) {
@@ -277,7 +270,7 @@ impl Backend for Node {
 
     async fn replicated(&self, others: usize, until: Option<tokio::time::Instant>) -> usize {
         let Ok(replication) = self.replication_if_serving() else { return 0 };
-        replication.others_durable(replication.shared.applied(), others, true, until).await
+        replication.others_durable(self.inner.common.shared.applied(), others, true, until).await
     }
 
     fn durability(&self) -> Durability {
@@ -287,12 +280,12 @@ impl Backend for Node {
     fn shutdown(&self) {
         let node = self.clone();
         // Not on the client's runtime, which may shut down before the node has stopped.
-        self.inner.tasks.handle.spawn(async move { node.stop().await });
+        self.inner.tasks.spawn_detached(async move { node.stop().await });
     }
 
     fn end_task(&self, task: &str) -> bool {
         let renamed = RENAMED_TASKS.iter().find(|(released, _)| *released == task);
-        self.inner.tasks.critical.end(renamed.map_or(task, |(_, current)| *current))
+        self.inner.tasks.critical().end(renamed.map_or(task, |(_, current)| *current))
     }
 
     fn facts(&self) -> NodeFacts {

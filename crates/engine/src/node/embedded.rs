@@ -18,10 +18,10 @@ impl Node {
 
     /// Reloads the files of peer TLS whenever they change, until the node stops.
     pub fn watch_peer_certificates(&self) {
-        let Some(tls) = self.inner.config.tls.clone() else { return };
+        let Some(tls) = self.inner.common.config.tls.clone() else { return };
         let watch = quorate_tls::watch(vec![tls], Arc::default(), |_, _| {});
         let tasks = &self.inner.tasks;
-        tasks.handle.spawn(tasks.stop.clone().run_until_cancelled_owned(watch));
+        tasks.spawn_detached(tasks.stop_signal().run_until_cancelled_owned(watch));
     }
 
     /// Starts work that runs to completion. The returned future waits for that, and may be dropped.
@@ -30,7 +30,7 @@ impl Node {
         W: FnOnce(Node) -> F,
         F: Future<Output = ()> + Send + 'static,
     {
-        let task = self.inner.tasks.handle.spawn(work(self.clone()));
+        let task = self.inner.tasks.spawn_detached(work(self.clone()));
         async {
             if let Err(error) = task.await
                 && let Ok(panic) = error.try_into_panic()

@@ -15,7 +15,6 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
 use quorate_raft::{CriticalTasks, LogId, NodeId};
-use quorate_storage::DataDir;
 use tokio::sync::watch;
 
 use crate::cluster::LocalNode;
@@ -56,7 +55,7 @@ impl Node {
 
     /// Returns the address of the peer port, with the port number that was actually bound.
     pub fn peer_addr(&self) -> SocketAddr {
-        self.inner.peers.transport().local_addr()
+        self.inner.common.peers.transport().local_addr()
     }
 
     /// Returns a receiver for the node's current [`Phase`] and its changes.
@@ -85,7 +84,7 @@ impl Node {
 
     /// Returns this node's ID, or `None` until it has formed or joined a cluster.
     pub fn id(&self) -> Option<NodeId> {
-        self.inner.replication.get().map(|replication| replication.identity.node)
+        self.inner.replication.get().map(|replication| replication.identity().node)
     }
 
     /// Returns whether the node is draining for a graceful shutdown.
@@ -100,9 +99,9 @@ impl Node {
 
     /// Returns the cluster status as seen by this node.
     pub async fn status(&self) -> ClusterStatus {
-        match self.inner.replication.get() {
-            Some(replication) if self.inner.lifecycle.is_removed() => replication.cluster.removed_status(),
-            Some(replication) => replication.cluster.status().await,
+        match self.inner.cluster.get() {
+            Some(cluster) if self.inner.lifecycle.is_removed() => cluster.removed_status(),
+            Some(cluster) => cluster.status().await,
             None => ClusterStatus {
                 cluster: String::new(),
                 answered_by: 0,
@@ -122,9 +121,9 @@ impl Node {
     /// # Errors
     /// See [`Refusal`].
     pub async fn admin(&self, call: Call) -> Result<Done, Refusal> {
-        match self.inner.replication.get() {
+        match self.inner.cluster.get() {
             Some(_) if self.inner.lifecycle.is_removed() => Err(unavailable(REMOVED)),
-            Some(replication) => replication.cluster.call(with_valid_addresses(call)?).await,
+            Some(cluster) => cluster.call(with_valid_addresses(call)?).await,
             None => Err(unavailable("the node is starting")),
         }
     }
@@ -135,13 +134,13 @@ impl Node {
     /// See [`Refusal`].
     pub async fn admin_detached(&self, call: Call) -> Result<Done, Refusal> {
         let node = self.clone();
-        let task = self.inner.tasks.handle.spawn(async move { node.admin(call).await });
+        let task = self.inner.tasks.spawn_detached(async move { node.admin(call).await });
         task.await.map_err(|_| unavailable("the node is stopping"))?
     }
 
     /// Returns the numbers of queued and in-flight writes on this node.
     pub fn pipeline_gauges(&self) -> Gauges {
-        self.inner.replication.get().map(|replication| replication.batcher.gauges()).unwrap_or_default()
+        self.inner.replication.get().map(|replication| replication.write_gauges()).unwrap_or_default()
     }
 
     /// Returns statistics of the Raft log since the node started.
@@ -156,31 +155,32 @@ impl Node {
 
     /// Returns the number of write commands applied since the node started, from the clients of all nodes.
     pub fn applied_writes(&self) -> u64 {
-        self.inner.shared.writes()
+        self.inner.common.shared.writes()
     }
 
     /// Returns the last applied log index and a digest of the state, or `None` before there is a state. The digest
     /// is equal on all nodes that have applied the same log, and computing it scans the whole state. While entries
     /// are being applied, the state may be ahead of the index; between two steps of a simulation it never is.
     pub fn digest(&self) -> Option<(u64, u64)> {
-        let replication = self.inner.replication.get()?;
-        Some(replication.shared.read(|replicated| (replication.shared.applied(), replicated.state.digest())))
+        self.inner.replication.get()?;
+        let shared = &self.inner.common.shared;
+        Some(shared.read(|replicated| (shared.applied(), replicated.state.digest())))
     }
 
     /// Returns the index of the last applied entry. Much cheaper than [`Node::report`].
     pub fn applied(&self) -> u64 {
-        self.inner.shared.applied()
+        self.inner.common.shared.applied()
     }
 
     /// Returns the last applied entry and the leader that proposed it, as last reported by Raft, or `None` before
     /// the first entry. It is never ahead of [`Node::digest`]. An index has the same leader on every node.
     pub fn last_applied(&self) -> Option<LogId> {
-        self.inner.replication.get()?.raft.metrics().applied
+        self.inner.replication.get()?.raft().metrics().applied
     }
 
     /// Returns the last entry that this node knows to be committed, on disk or in memory.
     pub fn last_committed(&self) -> Option<LogId> {
-        self.inner.replication.get()?.raft.committed()
+        self.inner.replication.get()?.raft().committed()
     }
 
     /// Lets a majority of voters elect a leader although all of them are in doubt. Acknowledged writes that only an
@@ -210,13 +210,13 @@ impl Node {
     /// Shuts the node down gracefully: transfers leadership, waits up to `drain-max` for open
     /// requests, and closes the log.
     pub async fn stop(&self) {
-        self.inner.supervisor.stop(self.inner.config.options.drain_max).await;
+        self.inner.supervisor.stop(self.inner.common.config.options.drain_max).await;
     }
 
     /// Returns the spawner for critical tasks, such as listeners. If a critical task exits before the node
     /// stops, the node fails and [`Node::phase`] reports the cause.
     pub fn critical_tasks(&self) -> &CriticalTasks {
-        &self.inner.tasks.critical
+        self.inner.tasks.critical()
     }
 
     /// For tests: stops the node immediately, like a crash, except that its files are closed.
@@ -230,7 +230,6 @@ impl Node {
     /// # Errors
     /// The data directory cannot be changed.
     pub fn retire_data(&self) -> Result<(), Error> {
-        let Some(disk) = self.inner.storage.disk.get() else { return Ok(()) };
-        DataDir::retire(disk.as_ref()).map_err(|error| Error::Storage(Arc::new(error)))
+        self.inner.storage.retire_data()
     }
 }

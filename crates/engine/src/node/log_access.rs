@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_machine::log::batch;
 use quorate_storage::DataDir;
 use tokio::sync::watch;
 
@@ -12,7 +11,6 @@ use crate::node::Node;
 use crate::parts::backup::{BackupFile, BackupStream};
 use crate::parts::cluster_log::{LogRange, SnapshotFile};
 use crate::parts::retained::{ArchiveMarker, Entry, Leadership, Retained};
-use crate::replication::leader::Proposal;
 
 impl Node {
     /// Returns the entries and snapshots that this node has now. Does no I/O.
@@ -97,23 +95,20 @@ impl Node {
 
     /// Returns the log index and the state digest of the last few state checks, oldest first.
     pub fn state_digests(&self) -> Vec<(u64, u64)> {
-        self.inner.member.divergence.own_checks()
+        self.inner.common.divergence.own_checks()
     }
 
     /// On the leader: proposes a state check now. Its digest appears in [`Node::state_digests`] on every node.
     pub fn request_state_check(&self) {
         if let Some(replication) = self.inner.replication.get() {
-            // A periodic check follows a rejected one.
-            replication
-                .leader
-                .propose(Proposal { data: batch::requested_check(), on_rejected: Box::new(|_| ()) });
+            replication.propose_state_check();
         }
     }
 
     /// Releases the entries before `index`, which the archive has. See [`Holds`](crate::retained::Holds).
     pub fn set_unarchived(&self, index: u64) {
         if let Some(replication) = self.inner.replication.get() {
-            replication.raft.set_unarchived(index);
+            replication.raft().set_unarchived(index);
         }
     }
 
@@ -130,12 +125,12 @@ impl Node {
     /// Counts `bytes` as the archiver's memory until the result is dropped.
     #[must_use]
     pub fn count_archiver_bytes(&self, bytes: usize) -> Box<dyn Send> {
-        Box::new(self.inner.context.memory.archiver.count(bytes, ()))
+        Box::new(self.inner.common.context.memory.archiver.count(bytes, ()))
     }
 
     /// Subscribes to leadership changes, once the node has an identity.
     pub fn leadership(&self) -> Option<watch::Receiver<Leadership>> {
-        self.inner.replication.get().map(|replication| replication.raft.leadership())
+        self.inner.replication.get().map(|replication| replication.raft().leadership())
     }
 
     /// Returns the current cluster time, or the wall clock until that is known, in milliseconds since the Unix epoch.

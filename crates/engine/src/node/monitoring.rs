@@ -42,23 +42,23 @@ impl Node {
 
     /// Returns what has recently gone wrong for this node's clients.
     pub fn incidents(&self) -> BTreeMap<IncidentKind, Incidents> {
-        self.inner.context.clients.incidents.summary()
+        self.inner.common.context.clients.incidents.summary()
     }
 
     /// Returns how the requests of this node's clients have ended.
     pub fn outcomes(&self) -> crate::metrics::Outcomes {
-        self.inner.context.clients.outcomes.summary()
+        self.inner.common.context.clients.outcomes.summary()
     }
 
     /// Returns the lowest memory limit of this node. The one in its metrics is the one that is closest to being reached.
     pub fn memory_limit(&self) -> Option<u64> {
-        self.inner.context.memory.limit()
+        self.inner.common.context.memory.limit()
     }
 
     /// Counts this node's connections by their host and name.
     pub fn connections_by_source(&self) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
-        for client in self.inner.context.clients.all() {
+        for client in self.inner.common.context.clients.all() {
             *counts.entry(client.source()).or_default() += 1;
         }
         counts
@@ -67,8 +67,8 @@ impl Node {
     /// Returns the setting `acknowledge`, whether this node is in doubt, and the cluster's latest loss report.
     pub fn durability(&self) -> Durability {
         let (applied, raft) = (
-            &self.inner.shared.durability,
-            self.inner.replication.get().map(|replication| &replication.raft),
+            &self.inner.common.shared.durability,
+            self.inner.replication.get().map(|replication| replication.raft()),
         );
         let is_memory = applied.acknowledges_memory.load(Ordering::Acquire);
         Durability {
@@ -81,22 +81,22 @@ impl Node {
 
     /// Returns the origin of this node's cluster, if a restore has created it. It is final once [`Node::id`] is known.
     pub fn lineage(&self) -> Option<Lineage> {
-        self.inner.peers.restore_status().lineage
+        self.inner.common.peers.restore_status().lineage
     }
 
     /// Returns the setting of each declared file, and whether the file is valid and the cluster matches it.
     pub fn declared_files_in_sync(&self) -> Vec<(&'static str, bool)> {
-        self.inner.config.declared.in_sync()
+        self.inner.common.config.declared.in_sync()
     }
 
     /// Returns the setting of each declared file that needs an operator, and a predicate that says why.
     pub fn declared_file_problems(&self) -> Vec<(&'static str, &'static str)> {
-        self.inner.config.declared.problems()
+        self.inner.common.config.declared.problems()
     }
 
     /// Returns where services run their blocking work.
     pub fn blocking(&self) -> Blocking {
-        self.inner.tasks.blocking
+        self.inner.tasks.blocking()
     }
 
     /// Returns how many milliseconds each voter's wall clock is ahead of cluster time (negative if behind), by node id,
@@ -107,10 +107,7 @@ impl Node {
 
     /// Returns the last reported `leader-priority` of each member, by id. Members with the default, 0, are omitted.
     pub fn leader_priorities(&self) -> BTreeMap<u64, u64> {
-        let Some(replication) = self.inner.replication.get() else { return BTreeMap::new() };
-        let members = replication.raft.members();
-        let priorities = members.nodes.keys().map(|id| (id.0, replication.cluster.priority_of(*id)));
-        priorities.filter(|(_, priority)| *priority > 0).collect()
+        self.inner.cluster.get().map(|cluster| cluster.leader_priorities()).unwrap_or_default()
     }
 
     /// Returns a file in the data directory that was deleted or moved, and that the next start needs.
@@ -121,13 +118,12 @@ impl Node {
     /// Returns the id and the advertised TLS port of each other node that replies. The port is 0 if the node has none, or
     /// does not emulate a Redis Cluster.
     pub async fn cluster_tls_ports(&self) -> Vec<(u64, u16)> {
-        let Some(replication) = self.inner.replication.get() else { return Vec::new() };
-        replication.remote_tls_ports().await
+        self.inner.clients.remote_tls_ports().await
     }
 
     /// Returns the members that have shut down gracefully within the last minute.
     pub fn restarting_members(&self) -> BTreeSet<u64> {
-        self.inner.telemetry.records.shutdowns.restarting()
+        self.inner.telemetry.restarting_members()
     }
 
     /// Returns the metrics of all members. It waits up to a second for each, and needs no quorum.

@@ -8,9 +8,7 @@ use std::sync::{Arc, Weak};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use quorate_raft::{
-    Channel, ForwardResponder, LeaderId, LeadershipAck, NodeId, Peer, PeerService, ServiceError,
-};
+use quorate_raft::{Channel, ForwardResponder, LeaderId, NodeId, Peer, PeerService, ServiceError};
 use tokio::sync::mpsc;
 
 use crate::cluster::directory_check::{self, HistoryQuery};
@@ -19,16 +17,16 @@ use crate::cluster::former_cluster;
 use crate::membership::admin::Call;
 use crate::membership::rules;
 use crate::node::{Inner, Node};
-use crate::parts::Replication;
+use crate::parts::Common;
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
-    BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, FORM, HISTORY, INTRODUCE, INVITE, JOIN,
-    Joined, LEASE, LOG_QUERY, PING, PROGRESS, PROGRESS_TIMEOUT, READ_INDEX, REPORT, SECTION, TIME,
-    decode_u64, encode_lease, json, parse,
+    BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, DISCOVER, FORM, HISTORY, INTRODUCE, INVITE, JOIN, Joined, LEASE,
+    LOG_QUERY, PING, PROGRESS, PROGRESS_TIMEOUT, READ_INDEX, REPORT, SECTION, TIME, decode_u64, json, parse,
 };
 use crate::session::remote_clients;
 
 const MALFORMED: &str = "the message is malformed";
+const STARTING: &str = "the node is starting";
 
 /// Passes each request to the part that handles it.
 #[derive(Clone)]
@@ -48,12 +46,14 @@ impl Service {
         kind: u8,
         body: Bytes,
     ) -> Result<Bytes, ServiceError> {
-        let Inner { config, context, peers, status, telemetry, member, log_access, .. } = &*node;
+        let Inner { common, telemetry, member, log_access, .. } = &*node;
+        let Common { config, context, shared, peers, .. } = common;
         let (sender, replication) = (from.identity.node, node.replication.get());
-        let running = replication.ok_or("the node is starting");
+        let running = replication.ok_or(STARTING);
+        let cluster = node.cluster.get().ok_or(STARTING);
         Ok(match kind {
             PING => member.pong(sender, &body),
-            READ_INDEX | LEASE => read_index(running?, sender, kind == LEASE, body).await?,
+            READ_INDEX | LEASE => running?.serve_read_index(sender, kind == LEASE, body).await?,
             PROGRESS => {
                 let (index, replication) = (decode_u64(&body).ok_or(MALFORMED)?, running?);
                 // On timeout, report the progress so far.
@@ -62,7 +62,7 @@ impl Service {
             }
             TIME => {
                 let (replication, term) = (running?, decode_u64(&body).ok_or(MALFORMED)?);
-                ClockReport::encode(replication.leader.time.report_to(LeaderId { term, node: sender.0 }))
+                replication.report_time_to(LeaderId { term, node: sender.0 })
             }
             DISCOVER => json(&member.describe()),
             FORM => {
@@ -84,8 +84,8 @@ impl Service {
             JOIN => {
                 let (join, replication) = (read(&body)?, running?);
                 // A joining node has no identity: whatever it had under a former id is lost.
-                let admitted = replication.cluster.admit(join).await;
-                let cluster = format!("{:032x}", replication.identity.cluster);
+                let admitted = cluster?.admit(join).await;
+                let cluster = format!("{:032x}", replication.identity().cluster);
                 json(&admitted.map(|id| Joined {
                     cluster,
                     node: id.0,
@@ -93,7 +93,7 @@ impl Service {
                 }))
             }
             CALL => {
-                let (cluster, call) = (&running?.cluster, read(&body)?);
+                let (cluster, call) = (cluster?, read(&body)?);
                 // Do not forward a call from a peer again: two nodes that each take the other for the leader would bounce
                 // it forever.
                 json(&match call {
@@ -103,13 +103,13 @@ impl Service {
                     call => cluster.change(call).await,
                 })
             }
-            REPORT => json(&status.peer_report()),
+            REPORT => json(&member.peer_report()),
             SECTION => telemetry.serve_report(from, &body).await?,
             LOG_QUERY => log_access.serve(from, &body).await,
             HISTORY => {
                 let query: HistoryQuery = read(&body)?;
                 let running = replication.filter(|running| !running.has_other_history(NodeId(query.node)));
-                let running = running.map(|running| (&running.raft, &*running.shared));
+                let running = running.map(|running| (running.raft(), &**shared));
                 json(&directory_check::history_of(peers, running, &self.has_reported_clone, &query))
             }
             CLIENTS => {
@@ -140,34 +140,13 @@ impl PeerService for Service {
         let reply = RejectionReply(Some(responder));
         match self.node.upgrade().as_ref().and_then(|node| node.replication.get()) {
             Some(replication) => {
-                replication.raft.notify_commit_eagerly(from.identity.node);
-                replication
-                    .leader
-                    .propose(Proposal { data: body, on_rejected: Box::new(move |_| reply.request_resend()) })
+                let proposal =
+                    Proposal { data: body, on_rejected: Box::new(move |_| reply.request_resend()) };
+                replication.propose_forwarded(from.identity.node, proposal);
             }
             None => reply.request_resend(),
         }
     }
-}
-
-/// Replies to a request for a read index, which may include a lease.
-async fn read_index(
-    replication: &Replication,
-    sender: NodeId,
-    with_lease: bool,
-    body: Bytes,
-) -> Result<Bytes, ServiceError> {
-    if replication.has_other_history(sender) {
-        return Err("the requester was never a member".into());
-    }
-    let requester = LeadershipAck::decode(body).map(|ack| (sender, ack));
-    // A request without a leadership ack is a health probe, for which no client waits.
-    if requester.is_some() {
-        replication.raft.notify_commit_eagerly(sender);
-    }
-    let wants_lease = with_lease && requester.is_some();
-    let (index, lease) = replication.source.serve(requester, wants_lease).await?;
-    Ok(if with_lease { encode_lease(index, lease) } else { Bytes::copy_from_slice(&index.encode()) })
 }
 
 /// Replies to a forwarded batch only if it is rejected. The origin learns of an accepted batch by applying it; a reply

@@ -10,7 +10,7 @@ use quorate_storage::{ApplyTrace, DataDir, Disk, Executor, Log};
 use tokio::sync::mpsc;
 use tokio::task::JoinError;
 
-use super::inner::{Inner, wire};
+use super::inner::Inner;
 use super::service::Service;
 use crate::apply::applier::Applier;
 use crate::apply::flush_holds::FlushHolds;
@@ -19,8 +19,10 @@ use crate::apply::shared::SharedState;
 use crate::apply::traced::{Traced, Tracer};
 use crate::cluster::addresses;
 use crate::host::binding::{self, Unbound};
-use crate::parts::services::DeclaredTarget;
-use crate::parts::{Bootstrap, CatchUp, Error, Lifecycle, NodeConfig, Phase, Replication, Tasks, Transition};
+use crate::parts::{
+    Bootstrap, CatchUp, Common, DeclaredTarget, Error, Lifecycle, NodeConfig, Phase, Replication, Tasks,
+    Transition,
+};
 use crate::replication::health;
 use crate::requests::batcher::Batcher;
 use crate::services::restore::Restore;
@@ -40,8 +42,8 @@ impl Inner {
         let service =
             Service { node: Arc::downgrade(&inner), formed: form, has_reported_clone: Arc::default() };
         transport.set_service(Arc::new(service));
-        let Inner { config, peers, lifecycle, storage, memory, .. } = &*inner;
-        let bootstrap = wire!(Bootstrap(config, peers, lifecycle, storage, memory) { formed });
+        let Inner { common, lifecycle, storage, memory, .. } = &*inner;
+        let bootstrap = Bootstrap::new(common, lifecycle, storage, memory, formed);
         inner.start_tasks(inner.clone().run_startup(bootstrap));
         Ok(inner)
     }
@@ -49,7 +51,7 @@ impl Inner {
     /// Runs until the node serves, has failed, or is stopped.
     async fn run_startup(self: Arc<Self>, mut bootstrap: Bootstrap) {
         tokio::select! {
-            () = self.tasks.stop.cancelled() => {}
+            () = self.tasks.stopping() => {}
             started = self.start_serving(&mut bootstrap) => match started {
                 Ok(()) => {
                     tracing::info!("serving");
@@ -62,44 +64,50 @@ impl Inner {
             }
         }
         // A stop that came just before `replication` was set has found no Raft to shut down, and waits for its tasks.
-        if self.tasks.stop.is_cancelled()
+        if self.tasks.is_stopping()
             && let Some(replication) = self.replication.get()
         {
-            replication.batcher.close();
+            replication.close_writes();
             replication.shut_down_raft().await;
         }
     }
 
     async fn start_serving(&self, bootstrap: &mut Bootstrap) -> Result<(), Error> {
-        let Inner { config, peers, lifecycle, memory, status, telemetry, supervisor, member, tasks, .. } =
-            self;
+        let Inner { common, tasks, lifecycle, memory, status, telemetry, supervisor, member, .. } = self;
+        let config = &common.config;
         let disk = bootstrap.open_disk()?;
         member.start_discovery().await;
-        let restore = wire!(Restore(disk, peers) {
+        let restore = Restore {
+            disk: disk.clone(),
+            peers: common.peers.clone(),
             source: config.restore.clone(),
             membership: config.options.membership.clone(),
             addresses: config.options.announce.clone(),
-            blocking: tasks.blocking,
+            blocking: tasks.blocking(),
             node: status.clone(),
-        });
+        };
         let (directory, remembered) = bootstrap.open_data_dir(&disk, &restore).await?;
         restore.finish(&directory).await?;
-        let replication = self.start_raft(directory, remembered, disk).await?;
-        bootstrap.form_or_wait(&replication.raft).await?;
-        wire!(CatchUp(lifecycle, replication, memory, supervisor)).run().await;
-        wire!(DeclaredTarget(lifecycle, replication, telemetry)).follow(config.declared.clone(), tasks).await;
+        let applier = self.new_applier(&directory)?;
+        let batcher = applier.batcher.clone();
+        let replication = self.start_raft(applier, directory, remembered, disk).await?;
+        bootstrap.form_or_wait(replication.raft()).await?;
+        CatchUp::new(common, &batcher, tasks, lifecycle, &replication, memory, supervisor).run().await;
+        let declared = DeclaredTarget::new(common, &batcher, lifecycle, &replication, telemetry);
+        declared.follow(config.declared.clone(), tasks).await;
         Ok(())
     }
 
     /// Recovers the data, and starts Raft and the tasks that depend on it.
     async fn start_raft(
         &self,
+        applier: Applier,
         directory: DataDir,
         remembered: Option<LogId>,
         disk: Arc<dyn Disk>,
     ) -> Result<Arc<Replication>, Error> {
-        let Inner { config, shared, peers, lifecycle, storage, memory, tasks, .. } = self;
-        let applier = self.new_applier(&directory)?;
+        let Inner { common, tasks, lifecycle, storage, memory, .. } = self;
+        let Common { config, shared, peers, .. } = common;
         lifecycle.report_startup("recovering the data".into());
         let (batcher, backlog_bytes) = (applier.batcher.clone(), memory.budget().log_backlog_bytes());
         batcher.set_in_flight_bytes_max(backlog_bytes / 2);
@@ -137,7 +145,7 @@ impl Inner {
 
     /// Returns the state machine of this incarnation, with its batcher.
     fn new_applier(&self, directory: &DataDir) -> Result<Applier, Error> {
-        let Inner { config, context, shared, peers, memory, clients, member, .. } = self;
+        let Common { config, context, shared, peers, blocked, divergence, memory_gate, .. } = &self.common;
         let reclaimer = match config.executor {
             Executor::Thread => {
                 Reclaimer::threaded().map_err(|error| Error::system("cannot start a thread", error))?
@@ -147,15 +155,25 @@ impl Inner {
         let PeerIdentity { node, incarnation, .. } = peers.transport().identity();
         let (origin, failover_max) =
             (Origin { node, incarnation }, health::failover_max(config.options.election));
-        Ok(wire!(Applier(context, shared) {
-            batcher: Batcher::new(origin, config.options.limits.clone(), context.clients.clone(), failover_max),
-            blocked: clients.blocked.clone(),
+        Ok(Applier {
+            context: context.clone(),
+            shared: shared.clone(),
+            batcher: Batcher::new(
+                origin,
+                config.options.limits.clone(),
+                context.clients.clone(),
+                failover_max,
+            ),
+            blocked: blocked.clone(),
             reclaimer,
-            memory_gate: memory.gate.clone(),
-            divergence: member.divergence.clone(),
-            flush_holds: Some(FlushHolds { snapshots: directory.snapshots.clone(), period: config.holds.flush }),
+            memory_gate: memory_gate.clone(),
+            divergence: divergence.clone(),
+            flush_holds: Some(FlushHolds {
+                snapshots: directory.snapshots.clone(),
+                period: config.holds.flush,
+            }),
             own_level: config.options.feature_level,
-        }))
+        })
     }
 }
 
@@ -163,7 +181,7 @@ impl Inner {
 async fn listen_for_peers(config: &NodeConfig, tasks: &Tasks) -> Result<Transport, Unbound> {
     let (address, net) = (config.options.peer_bind.clone(), config.net.clone());
     let options = TransportOptions {
-        critical_tasks: tasks.critical.clone(),
+        critical_tasks: tasks.critical().clone(),
         secrets: config.options.all_secrets(),
         tls: config.tls.clone(),
         connect_from: config.options.bind_outgoing,
@@ -178,7 +196,7 @@ async fn listen_for_peers(config: &NodeConfig, tasks: &Tasks) -> Result<Transpor
              data; set a secret or peer TLS"
         );
     }
-    let bound = tasks.handle.spawn(async move {
+    let bound = tasks.spawn_detached(async move {
         let listeners = binding::for_peers(&net, &address).await?;
         Transport::serve(net, listeners, options).map_err(|source| Unbound { address, source })
     });
@@ -190,8 +208,8 @@ async fn listen_for_peers(config: &NodeConfig, tasks: &Tasks) -> Result<Transpor
 /// Marks the data directory as in use until a graceful shutdown, so that the next start can report where a run died.
 fn open_trace(disk: Arc<dyn Disk>, lifecycle: Arc<Lifecycle>, tasks: &Tasks) -> Arc<ApplyTrace> {
     let trace = Arc::new(ApplyTrace::open(disk));
-    let (ending, stop) = (trace.clone(), tasks.stop.clone());
-    tasks.tracker.spawn(async move {
+    let (ending, stop) = (trace.clone(), tasks.stop_signal());
+    tasks.spawn_tracked(async move {
         stop.cancelled().await;
         if !matches!(*lifecycle.phase(), Phase::Failed(_)) {
             ending.finish();

@@ -11,7 +11,7 @@ use quorate_raft::{LeaderId, LogId, NodeId, PeerIdentity, Raft, Vote};
 use quorate_storage::{DataDir, DataDirOptions, DirLock, Disk, Identity, LogOptions, RealDisk, WhenFull};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Error, Lifecycle, Memory, NodeConfig, Stage, Storage, Transition};
+use super::{Common, Error, Lifecycle, Memory, NodeConfig, Stage, Storage, Transition};
 use crate::cluster::directory_check::{self, CheckResult};
 use crate::cluster::formation::{self, AssignedIdentity, FormRequest, Membership, Newcomer};
 use crate::membership::rules;
@@ -62,15 +62,32 @@ async fn restore_vote(directory: &DataDir, leader: LeaderId) -> Result<(), Arc<q
 /// Gives a starting node its data directory, its identity and its first membership.
 pub(crate) struct Bootstrap {
     /// The FORM of a peer.
-    pub(crate) formed: mpsc::Receiver<FormRequest>,
-    pub(crate) config: Arc<NodeConfig>,
-    pub(crate) peers: Peers,
-    pub(crate) lifecycle: Arc<Lifecycle>,
-    pub(crate) storage: Arc<Storage>,
-    pub(crate) memory: Arc<Memory>,
+    formed: mpsc::Receiver<FormRequest>,
+    config: Arc<NodeConfig>,
+    peers: Peers,
+    lifecycle: Arc<Lifecycle>,
+    storage: Arc<Storage>,
+    memory: Arc<Memory>,
 }
 
 impl Bootstrap {
+    pub(crate) fn new(
+        common: &Common,
+        lifecycle: &Arc<Lifecycle>,
+        storage: &Arc<Storage>,
+        memory: &Arc<Memory>,
+        formed: mpsc::Receiver<FormRequest>,
+    ) -> Bootstrap {
+        Bootstrap {
+            formed,
+            config: common.config.clone(),
+            peers: common.peers.clone(),
+            lifecycle: lifecycle.clone(),
+            storage: storage.clone(),
+            memory: memory.clone(),
+        }
+    }
+
     /// Returns the node's disk, and creates the data directory if that is a real one.
     pub(crate) fn open_disk(&self) -> Result<Arc<dyn Disk>, Error> {
         let dir = &self.config.options.data_dir;
@@ -82,7 +99,7 @@ impl Bootstrap {
             Some(disk) => disk.clone(),
             None => Arc::new(RealDisk::new(dir).map_err(failed)?),
         };
-        Ok(self.storage.disk.get_or_init(|| disk).clone())
+        Ok(self.storage.attach(disk))
     }
 
     /// Opens the data directory, first forming or joining a cluster if it has no identity. Also returns the last entry

@@ -13,32 +13,56 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Error, Lifecycle, Memory, Replication, Supervisor, Transition};
+use super::{Common, Error, Lifecycle, Memory, NodeConfig, Replication, Supervisor, Tasks, Transition};
 use crate::apply::first_password;
+use crate::apply::shared::SharedState;
 use crate::replication::read_index::ReadIndex;
+use crate::requests::batcher::Batcher;
 use quorate_machine::level;
 
-/// The pause after a failed request for the commit index, unless the leader changes first.
-const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// How long to wait for the first feature level. A member that is down delays it, and the others must still serve.
 const FEATURE_LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub(crate) struct CatchUp {
-    pub(crate) lifecycle: Arc<Lifecycle>,
-    pub(crate) replication: Arc<Replication>,
-    pub(crate) memory: Arc<Memory>,
-    pub(crate) supervisor: Arc<Supervisor>,
+    config: Arc<NodeConfig>,
+    shared: Arc<SharedState>,
+    batcher: Arc<Batcher>,
+    tasks: Tasks,
+    lifecycle: Arc<Lifecycle>,
+    replication: Arc<Replication>,
+    memory: Arc<Memory>,
+    supervisor: Arc<Supervisor>,
 }
 
 impl CatchUp {
+    pub(crate) fn new(
+        common: &Common,
+        batcher: &Arc<Batcher>,
+        tasks: &Tasks,
+        lifecycle: &Arc<Lifecycle>,
+        replication: &Arc<Replication>,
+        memory: &Arc<Memory>,
+        supervisor: &Arc<Supervisor>,
+    ) -> CatchUp {
+        CatchUp {
+            config: common.config.clone(),
+            shared: common.shared.clone(),
+            batcher: batcher.clone(),
+            tasks: tasks.clone(),
+            lifecycle: lifecycle.clone(),
+            replication: replication.clone(),
+            memory: memory.clone(),
+            supervisor: supervisor.clone(),
+        }
+    }
+
     /// Catches up with a leader, and applies the initial password. After `hold-max` without a leader, it continues in the
     /// background.
     pub(crate) async fn run(self) {
-        let (lifecycle, Replication { config, batcher, shared, tasks, .. }) =
-            (&self.lifecycle, &*self.replication);
+        let CatchUp { config, shared, batcher, tasks, lifecycle, .. } = &self;
         lifecycle.report_startup("waiting for a leader to report the commit index".into());
-        match tokio::time::timeout(config.options.limits.hold, first_read_index(&self.replication)).await {
+        match tokio::time::timeout(config.options.limits.hold, self.replication.first_read_index()).await {
             Ok(read_index) => {
                 if shared.applied() < read_index.index {
                     lifecycle.report_startup(format!("applying the log up to entry {}", read_index.index));
@@ -54,19 +78,19 @@ impl CatchUp {
             first_password::propose(password, batcher, shared, is_settled, report).await;
         }
         if !lifecycle.has_caught_up() {
-            tasks.critical.spawn_once("readiness", self.clone().run_without_timeout());
+            tasks.spawn_once("readiness", self.clone().run_without_timeout());
         }
     }
 
     async fn run_without_timeout(self) {
-        let caught_up = async { self.apply_up_to(first_read_index(&self.replication).await).await };
-        if self.replication.tasks.stop.run_until_cancelled(caught_up).await.is_some() {
+        let caught_up = async { self.apply_up_to(self.replication.first_read_index().await).await };
+        if self.tasks.stop_signal().run_until_cancelled(caught_up).await.is_some() {
             tracing::info!("a leader is reachable; serving clients");
         }
     }
 
     async fn apply_up_to(&self, read_index: ReadIndex) {
-        let Replication { batcher, shared, .. } = &*self.replication;
+        let CatchUp { batcher, shared, .. } = self;
         shared.wait_applied(read_index.index).await;
         self.stop_if_superseded().await;
         let mut applied = shared.applied.subscribe();
@@ -84,31 +108,15 @@ impl CatchUp {
     /// Catches an old copy of the data directory that has passed the [startup check](crate::cluster::directory_check)
     /// because no peer replied. The next start has a higher incarnation, and repeats that check.
     async fn stop_if_superseded(&self) {
-        let Replication { batcher, shared, tasks, .. } = &*self.replication;
+        let CatchUp { batcher, shared, tasks, .. } = self;
         if shared.read_async(|replicated| batcher.is_superseded(&replicated.origins)).await {
             let why =
                 std::io::Error::other("the log holds writes from a later start of this node; restart it");
             let error = Error::system("the data directory is an older copy", why);
             let supervisor = self.supervisor.clone();
-            tasks.tracker.spawn(async move { supervisor.fail(error).await });
+            tasks.spawn_tracked(async move { supervisor.fail(error).await });
             // The stop cancels this task.
             std::future::pending::<()>().await;
-        }
-    }
-}
-
-/// Obtains a read index as soon as there is a leader.
-async fn first_read_index(replication: &Replication) -> ReadIndex {
-    let mut leadership = replication.raft.leadership();
-    loop {
-        leadership.mark_unchanged();
-        if let Some(read_index) = replication.probe.probe(true).await {
-            return read_index;
-        }
-        tokio::select! {
-            // After Raft has stopped, this branch is disabled and only the backoff remains.
-            Ok(()) = leadership.changed() => {}
-            () = tokio::time::sleep(RETRY_BACKOFF) => {}
         }
     }
 }

@@ -17,32 +17,49 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::membership::PING_INTERVAL;
-use super::{Lifecycle, Replication, ReplicationCell, Tasks, Telemetry};
+use super::{Common, Lifecycle, Replication, ReplicationCell, Tasks, Telemetry};
 use crate::apply::shared::SharedState;
 use crate::clients::blocked::BlockedClients;
 use crate::membership::rules;
-use crate::replication::leader::Proposal;
+use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::{LIVENESS_TIMEOUT, Peers};
 use crate::requests::batcher::Batcher;
 use crate::requests::internal_requests;
 use crate::session::ServerContext;
 
 pub(crate) struct Clients {
-    pub(crate) blocked: Arc<BlockedClients>,
-    pub(crate) context: Arc<ServerContext>,
-    pub(crate) shared: Arc<SharedState>,
-    pub(crate) peers: Peers,
-    pub(crate) lifecycle: Arc<Lifecycle>,
-    pub(crate) tasks: Tasks,
+    context: Arc<ServerContext>,
+    shared: Arc<SharedState>,
+    peers: Peers,
+    blocked: Arc<BlockedClients>,
+    tasks: Tasks,
+    lifecycle: Arc<Lifecycle>,
+    replication: ReplicationCell,
+    telemetry: Arc<Telemetry>,
 }
 
 impl Clients {
-    pub(crate) fn start_stall_watch(
-        self: &Arc<Self>,
-        replication: ReplicationCell,
-        telemetry: Arc<Telemetry>,
-    ) {
-        self.tasks.critical.spawn("stalls", stalls::watch(self.clone(), replication, telemetry));
+    pub(crate) fn new(
+        common: &Common,
+        tasks: &Tasks,
+        lifecycle: &Arc<Lifecycle>,
+        replication: &ReplicationCell,
+        telemetry: &Arc<Telemetry>,
+    ) -> Clients {
+        Clients {
+            context: common.context.clone(),
+            shared: common.shared.clone(),
+            peers: common.peers.clone(),
+            blocked: common.blocked.clone(),
+            tasks: tasks.clone(),
+            lifecycle: lifecycle.clone(),
+            replication: replication.clone(),
+            telemetry: telemetry.clone(),
+        }
+    }
+
+    pub(crate) fn start_stall_watch(self: &Arc<Self>) {
+        self.tasks.spawn_critical_with("stalls", |stop| stalls::watch(self.clone(), stop));
     }
 
     /// Starts delivering push messages. A server does that on the runtime of its connections instead.
@@ -62,29 +79,37 @@ impl Clients {
     }
 
     /// Starts writing key accesses, ended subscriptions and dead nodes to the log.
-    pub(crate) fn start_reports(self: &Arc<Self>, replication: &Arc<Replication>) {
-        let (tasks, Replication { raft, batcher, .. }) = (&self.tasks, &**replication);
+    pub(crate) fn start_reports(self: &Arc<Self>, raft: &Raft, batcher: &Arc<Batcher>) {
+        let tasks = &self.tasks;
         tasks.spawn_critical("key accesses", access_reports::run(self.clone(), batcher.clone()));
         tasks.spawn_critical("subscriptions", self.clone().report_subscriptions(batcher.clone()));
-        let absent = departures::report_absent_nodes(replication.clone(), tasks.stop.clone());
-        tasks.critical.spawn("absent nodes", absent);
+        tasks.spawn_critical_with("absent nodes", |stop| {
+            departures::report_absent_nodes(self.clone(), raft.clone(), batcher.clone(), stop)
+        });
         tasks.spawn_critical("departures", departures::detect(self.peers.clone(), raft.clone()));
     }
 
     /// Starts removing blocked clients that are gone: those of unreachable nodes, and this node's own.
-    pub(crate) fn start_unblocking(&self, replication: &Arc<Replication>) {
-        let (blocked, replication, stop) =
-            (self.blocked.clone(), replication.clone(), self.tasks.stop.clone());
-        self.tasks.critical.spawn("node timeouts", propose_node_timeouts(replication.clone(), stop));
+    pub(crate) fn start_unblocking(
+        self: &Arc<Self>,
+        replication: &Arc<Replication>,
+        leader: Arc<Leader>,
+        batcher: Arc<Batcher>,
+    ) {
+        let raft = replication.raft().clone();
+        self.tasks.spawn_critical_with("node timeouts", |stop| {
+            propose_node_timeouts(self.clone(), raft, leader, stop)
+        });
+        let (blocked, replication) = (self.blocked.clone(), replication.clone());
         self.tasks.spawn_critical("blocked clients", async move {
             replication.announce_and_end_doubt().await;
-            internal_requests::unblock_abandoned(&blocked, &replication.batcher).await;
+            internal_requests::unblock_abandoned(&blocked, &batcher).await;
         });
     }
 
-    pub(crate) fn start_relay(&self, replication: &Arc<Replication>) {
-        self.context.clients.set_number(rules::number_of(replication.identity.node));
-        self.tasks.critical.spawn("relay", relay::run(replication.clone(), self.tasks.stop.clone()));
+    pub(crate) fn start_relay(self: &Arc<Self>, me: NodeId) {
+        self.context.clients.set_number(rules::number_of(me));
+        self.tasks.spawn_critical_with("relay", |stop| relay::run(self.clone(), stop));
     }
 
     /// Writes ended subscriptions to the log.
@@ -101,8 +126,8 @@ impl Clients {
 
 /// On the leader: proposes a node timeout for unreachable nodes. It removes their blocked clients before more elements
 /// are popped for them, and returns their pending deliveries.
-async fn propose_node_timeouts(replication: Arc<Replication>, stop: CancellationToken) {
-    let Replication { raft, leader, peers, shared, .. } = &*replication;
+async fn propose_node_timeouts(part: Arc<Clients>, raft: Raft, leader: Arc<Leader>, stop: CancellationToken) {
+    let Clients { peers, shared, .. } = &*part;
     let me = peers.transport().identity().node;
     let mut rounds = peers.transport().ticker().every(PING_INTERVAL);
     let mut leading_since: Option<Instant> = None;

@@ -12,6 +12,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -154,9 +155,8 @@ impl Transition {
 
 /// The current stage of a node. Reading it takes no lock, because sessions do so for every request.
 pub(crate) struct Lifecycle {
-    /// Redis' `run_id`: 40 hexadecimal digits, new at every start.
-    pub(crate) run_id: String,
-    pub(crate) started: Instant,
+    run_id: String,
+    started: Instant,
     /// An index into [`Stage::ALL`]. Changed only under the lock of `phase`.
     stage: AtomicU8,
     phase: watch::Sender<Phase>,
@@ -179,6 +179,15 @@ impl Lifecycle {
             is_announced: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
         }
+    }
+
+    /// Returns Redis' `run_id`: 40 hexadecimal digits, new at every start.
+    pub(crate) fn run_id(&self) -> &str {
+        &self.run_id
+    }
+
+    pub(crate) fn uptime(&self) -> Duration {
+        self.started.elapsed()
     }
 
     pub(crate) fn stage(&self) -> Stage {

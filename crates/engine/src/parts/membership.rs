@@ -12,32 +12,67 @@ use bytes::Bytes;
 use quorate_mutations::Mutation;
 use quorate_raft::NodeId;
 
-use super::{NodeConfig, Replication, Status, Supervisor, Tasks, Telemetry};
+use super::{
+    ClusterCell, Common, Lifecycle, NodeConfig, Replication, ReplicationCell, Stage, Status, Storage,
+    Supervisor, Tasks, Telemetry,
+};
 use crate::apply::divergence::Divergence;
 use crate::apply::shared::{SharedState, Standing};
-use crate::cluster::{Cluster, addresses};
+use crate::cluster::{Cluster, LocalNode, addresses};
 use crate::host::clock::SharedClock;
-use crate::replication::peers::{Peers, Pong};
-use crate::services::discovery::Discovery;
+use crate::replication::peers::{PeerReport, Peers, Pong};
+use crate::services::discovery::{Discovery, LocalMember};
 use crate::services::managed;
 
 /// How often each peer is pinged, to check that it is reachable and to sample its clock.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Member {
-    /// The state digests that pings exchange.
-    pub(crate) divergence: Arc<Divergence>,
-    pub(crate) config: Arc<NodeConfig>,
-    pub(crate) clock: Arc<SharedClock>,
-    pub(crate) shared: Arc<SharedState>,
-    pub(crate) peers: Peers,
-    pub(crate) status: Arc<Status>,
-    pub(crate) telemetry: Arc<Telemetry>,
-    pub(crate) supervisor: Arc<Supervisor>,
-    pub(crate) tasks: Tasks,
+    config: Arc<NodeConfig>,
+    clock: Arc<SharedClock>,
+    shared: Arc<SharedState>,
+    peers: Peers,
+    divergence: Arc<Divergence>,
+    tasks: Tasks,
+    lifecycle: Arc<Lifecycle>,
+    storage: Arc<Storage>,
+    replication: ReplicationCell,
+    status: Arc<Status>,
+    cluster: ClusterCell,
+    telemetry: Arc<Telemetry>,
+    supervisor: Arc<Supervisor>,
 }
 
 impl Member {
+    #[expect(clippy::too_many_arguments, reason = "one for each part that it holds")]
+    pub(crate) fn new(
+        common: &Common,
+        tasks: &Tasks,
+        lifecycle: &Arc<Lifecycle>,
+        storage: &Arc<Storage>,
+        replication: &ReplicationCell,
+        status: &Arc<Status>,
+        cluster: &ClusterCell,
+        telemetry: &Arc<Telemetry>,
+        supervisor: &Arc<Supervisor>,
+    ) -> Member {
+        Member {
+            config: common.config.clone(),
+            clock: common.clock.clone(),
+            shared: common.shared.clone(),
+            peers: common.peers.clone(),
+            divergence: common.divergence.clone(),
+            tasks: tasks.clone(),
+            lifecycle: lifecycle.clone(),
+            storage: storage.clone(),
+            replication: replication.clone(),
+            status: status.clone(),
+            cluster: cluster.clone(),
+            telemetry: telemetry.clone(),
+            supervisor: supervisor.clone(),
+        }
+    }
+
     /// Starts discovery if the membership is managed, and gives the configured peers a moment to reply. The check of the
     /// data directory needs their current addresses.
     pub(crate) async fn start_discovery(self: &Arc<Self>) {
@@ -53,23 +88,25 @@ impl Member {
 
     /// Starts the tasks that change the membership and the leader without an operator.
     pub(crate) fn start_reconcilers(&self, cluster: Arc<Cluster>) {
-        let Tasks { critical, stop, .. } = &self.tasks;
-        critical.spawn("cluster", cluster.clone().run_reconciler(stop.clone()));
-        critical.spawn("leader priority", cluster.clone().follow_priorities(stop.clone()));
+        self.tasks.spawn_critical_with("cluster", |stop| cluster.clone().run_reconciler(stop));
+        self.tasks.spawn_critical_with("leader priority", |stop| cluster.clone().follow_priorities(stop));
         if let Some(options) = self.config.managed.clone() {
-            self.tasks.spawn_service("voters", move || managed::reconcile(options.clone(), cluster.clone()));
+            let ticker = self.peers.transport().ticker();
+            self.tasks.spawn_service("voters", move || {
+                managed::reconcile(options.clone(), cluster.clone(), ticker)
+            });
         }
     }
 
     pub(crate) fn start_monitor(self: &Arc<Self>, replication: &Arc<Replication>) {
-        let Tasks { critical, tracker, stop, .. } = &self.tasks;
-        critical.spawn_once("members", monitor::run(self.clone(), replication.clone()));
-        tracker.spawn(monitor::log_leader_changes(replication.raft.clone(), stop.clone()));
+        self.tasks.spawn_once("members", monitor::run(self.clone(), replication.clone()));
+        self.tasks
+            .spawn_tracked(monitor::log_leader_changes(replication.raft().clone(), self.tasks.stop_signal()));
     }
 
     /// Finds out which nodes are at the join addresses, until this node has caught up with a leader.
     pub(crate) fn start_address_search(&self) {
-        let lifecycle = self.status.lifecycle.clone();
+        let lifecycle = self.lifecycle.clone();
         let is_settled = move || lifecycle.has_caught_up();
         self.tasks.spawn(addresses::discover_peers(
             self.config.options.membership.clone(),
@@ -85,7 +122,7 @@ impl Member {
             peers: &self.peers,
             membership: &self.config.options.membership,
             address: &self.config.options.announce.peer,
-            node: &*self.status,
+            node: self,
         })
     }
 
@@ -100,5 +137,35 @@ impl Member {
         let sender_is_member = standing != Standing::Removed && !is_missing;
         Pong { wall: self.clock.wall(), applied, sender_is_member, checks: self.divergence.own_checks() }
             .encode()
+    }
+
+    /// Returns the report for a peer, which has more than the public one.
+    pub(crate) fn peer_report(&self) -> PeerReport {
+        PeerReport {
+            node: self.status.report(),
+            leader_priority: self.config.settings.leader_priority,
+            is_paused: self.status.is_apply_paused(),
+            disk: self.peers.disks.own(),
+            unreachable_voters: self.cluster.get().map_or(0, |cluster| cluster.unreachable_voters()),
+            snapshot_ticket: self.replication.get().and_then(|running| running.raft().snapshot_ticket()),
+        }
+    }
+}
+
+impl LocalMember for Member {
+    fn is_ready(&self) -> bool {
+        self.status.health().is_ok()
+    }
+
+    fn is_blank(&self) -> bool {
+        self.lifecycle.stage() == Stage::Blank
+    }
+
+    fn has_log(&self) -> Option<bool> {
+        self.replication.get().map(|_| self.storage.has_log())
+    }
+
+    fn cluster(&self) -> Option<&Cluster> {
+        self.cluster.get().map(Arc::as_ref)
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_commands::{MemoryCeiling, MemoryReport, State};
 use tokio::sync::watch;
 
-use super::{Lifecycle, NodeConfig, ReplicationCell, Tasks};
+use super::{Common, Lifecycle, NodeConfig, ReplicationCell, Tasks};
 use crate::apply::memory_gate::MemoryGate;
 use crate::apply::shared::SharedState;
 use crate::host::budget::Budget;
@@ -31,21 +31,34 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const OTHER_VOTERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Memory {
-    pub(crate) gate: Arc<MemoryGate>,
     /// The most data that this node can hold, while it is near its memory limit.
-    pub(crate) data_bytes_max: watch::Sender<Option<usize>>,
-    pub(crate) config: Arc<NodeConfig>,
-    pub(crate) context: Arc<ServerContext>,
-    pub(crate) shared: Arc<SharedState>,
-    pub(crate) peers: Peers,
-    pub(crate) lifecycle: Arc<Lifecycle>,
-    pub(crate) replication: ReplicationCell,
+    data_bytes_max: watch::Sender<Option<usize>>,
+    config: Arc<NodeConfig>,
+    context: Arc<ServerContext>,
+    shared: Arc<SharedState>,
+    peers: Peers,
+    memory_gate: Arc<MemoryGate>,
+    lifecycle: Arc<Lifecycle>,
+    replication: ReplicationCell,
 }
 
 impl Memory {
+    pub(crate) fn new(common: &Common, lifecycle: &Arc<Lifecycle>, replication: &ReplicationCell) -> Memory {
+        Memory {
+            data_bytes_max: watch::Sender::new(None),
+            config: common.config.clone(),
+            context: common.context.clone(),
+            shared: common.shared.clone(),
+            peers: common.peers.clone(),
+            memory_gate: common.memory_gate.clone(),
+            lifecycle: lifecycle.clone(),
+            replication: replication.clone(),
+        }
+    }
+
     pub(crate) fn start_monitor(self: &Arc<Self>, tasks: &Tasks) {
         if !self.config.is_simulated() {
-            tasks.critical.spawn("memory", monitor::run(self.clone(), tasks.stop.clone()));
+            tasks.spawn_critical_with("memory", |stop| monitor::run(self.clone(), stop));
         }
     }
 

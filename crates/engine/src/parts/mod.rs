@@ -1,44 +1,54 @@
-//! The parts of a node. Each owns its state, starts its own tasks, and is given the layers and parts that it uses.
+//! The parts of a node. Each keeps its fields private, offers operations, and starts its own tasks.
 //!
-//! | part | responsibility | parts that it uses |
+//! A part's constructor names the parts that it holds. They all precede it in this table, so a stopped node is freed.
+//!
+//! | part | responsibility | parts that it holds, apart from tasks |
 //! |---|---|---|
 //! | [`Tasks`] | the runtime, and the signal that stops all tasks | – |
 //! | [`Lifecycle`] | the stage of this run | – |
-//! | [`Storage`] | the data directory | tasks |
-//! | [`Replication`] | Raft, with the write path and the read path | storage, telemetry |
+//! | [`Storage`] | the data directory | – |
+//! | [`Replication`] | Raft, with the write path and the read path | storage |
 //! | [`Memory`] | the memory limit and memory pressure | lifecycle, replication |
-//! | [`Status`] | readiness, and the node's report | lifecycle, replication, storage |
-//! | [`Telemetry`] | metrics, events, and reports of all members | status, storage |
+//! | [`Status`] | readiness, and the node's report | lifecycle, storage, replication |
+//! | [`Cluster`] | admin operations; from a lower layer | status, as a [`LocalNode`](crate::cluster::LocalNode) |
+//! | [`Telemetry`] | metrics, events, and reports of all members | lifecycle, storage, replication, status |
 //! | [`Clients`] | what the cluster must know of this node's clients | lifecycle, replication, telemetry |
-//! | [`Supervisor`] | every way in which the node ends | clients, storage, telemetry |
-//! | [`Member`] | discovery, pings and removal | status, telemetry, supervisor |
-//! | [`LogAccess`] | the log and snapshots, for backups, the archive and undo | lifecycle, replication, storage |
+//! | [`Supervisor`] | every way in which the node ends | lifecycle, storage, replication, cluster, telemetry |
+//! | [`Member`] | discovery, pings and removal | lifecycle, storage, replication, status, cluster, telemetry, supervisor |
+//! | [`LogAccess`] | the log and snapshots, for backups, the archive and undo | lifecycle, storage, replication, cluster |
 //! | [`Bootstrap`] | during the start: the identity and the first membership | lifecycle, storage, memory |
 //! | [`CatchUp`] | during the start: the first read index | lifecycle, replication, memory, supervisor |
+//! | [`DeclaredTarget`] | applying the declared files | lifecycle, replication, telemetry |
 //!
-//! All read their settings from [`NodeConfig`]. No part can name the node: `node/inner.rs` wires them.
+//! The settings and the state of the lower layers come from [`Common`]. Replication and the cluster exist only once Raft
+//! runs, so the parts that are built earlier hold a cell for them. No part can name the node: `node/inner.rs` builds them.
 
 mod bootstrap;
 mod catch_up;
 mod clients;
+mod common;
 pub(crate) mod config;
+mod declared;
 mod error;
 mod lifecycle;
 mod log_access;
 mod membership;
 mod memory;
 mod replication;
-pub(crate) mod services;
 mod status;
 mod storage;
 mod supervisor;
 mod tasks;
 mod telemetry;
 
+use std::sync::{Arc, OnceLock};
+
 pub(crate) use self::bootstrap::Bootstrap;
 pub(crate) use self::catch_up::CatchUp;
 pub(crate) use self::clients::Clients;
+pub(crate) use self::common::Common;
 pub use self::config::NodeConfig;
+pub(crate) use self::declared::DeclaredTarget;
 pub use self::error::Error;
 pub(crate) use self::lifecycle::{Departure, Lifecycle, REMOVED, Transition};
 pub use self::lifecycle::{Phase, Stage};
@@ -46,9 +56,15 @@ pub(crate) use self::log_access::LogAccess;
 pub use self::log_access::{backup, cluster_log, retained};
 pub(crate) use self::membership::Member;
 pub(crate) use self::memory::Memory;
-pub(crate) use self::replication::{Replication, ReplicationCell};
+pub(crate) use self::replication::Replication;
 pub(crate) use self::status::Status;
 pub(crate) use self::storage::Storage;
 pub(crate) use self::supervisor::Supervisor;
 pub(crate) use self::tasks::Tasks;
 pub(crate) use self::telemetry::Telemetry;
+use crate::cluster::Cluster;
+
+/// Empty until the node has an identity and Raft runs.
+pub(crate) type ReplicationCell = Arc<OnceLock<Arc<Replication>>>;
+/// Filled just before the [`ReplicationCell`], so that a node with an ID accepts admin calls.
+pub(crate) type ClusterCell = Arc<OnceLock<Arc<Cluster>>>;

@@ -1,77 +1,107 @@
 //! Raft, and the write path and the read path on top of it.
 
 mod durability;
+mod health;
 mod reads;
+mod writes;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use quorate_commands::Ticket;
 use quorate_keyspace::Millis;
-use quorate_machine::state::internal;
 use quorate_mutations::Mutation;
-use quorate_raft::{NodeId, PeerIdentity, Raft};
+use quorate_raft::{LeaderId, NodeId, PeerIdentity, Raft};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-use tokio_util::task::TaskTracker;
 
 pub(super) use self::durability::IN_DOUBT;
-use super::{NodeConfig, Storage, Tasks};
-use crate::apply::shared::{SharedState, Standing};
-use crate::cluster::Cluster;
+use super::{Common, NodeConfig, Storage, Tasks};
+use crate::apply::shared::{NEVER_DUE, SharedState, Standing};
 use crate::membership::rules;
 use crate::replication::forwarding::Forwarder;
+use crate::replication::health::timeout as readiness_timeout;
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::leader_probe::LeaderProbe;
 use crate::replication::ledger;
-use crate::replication::peers::Peers;
+use crate::replication::peers::{ClockReport, Peers};
 use crate::replication::progress::Progress;
 use crate::replication::read_index::{ReadIndexQueue, ReadIndexSource};
 use crate::requests::batcher::Batcher;
-use crate::requests::disk_admission;
-use crate::requests::group::Slot;
 use crate::session::ServerContext;
 
 /// How long Raft may take to shut down before the log is closed under it.
 const RAFT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a write on a full disk waits for the state, to find out whether it frees data.
-const STATE_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The round-trip allowance of a query for a peer's durable index.
 const PROGRESS_RPC_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Empty until the node has an identity and Raft runs. The parts that exist before then share it.
-pub(crate) type ReplicationCell = Arc<OnceLock<Arc<Replication>>>;
-
 pub(crate) struct Replication {
-    pub(crate) identity: PeerIdentity,
-    pub(crate) raft: Raft,
-    pub(crate) batcher: Arc<Batcher>,
-    pub(crate) leader: Arc<Leader>,
-    pub(crate) read_index: Arc<ReadIndexQueue>,
-    pub(crate) source: ReadIndexSource,
-    pub(crate) probe: Arc<LeaderProbe>,
-    pub(crate) cluster: Arc<Cluster>,
-    pub(crate) progress: Progress,
-    /// The last leader that was reported to a client, or 0.
-    pub(crate) last_leader: AtomicU64,
-    pub(crate) config: Arc<NodeConfig>,
-    pub(crate) shared: Arc<SharedState>,
-    pub(crate) context: Arc<ServerContext>,
-    pub(crate) peers: Peers,
-    pub(crate) storage: Arc<Storage>,
-    pub(crate) tasks: Tasks,
+    identity: PeerIdentity,
+    read_index: Arc<ReadIndexQueue>,
+    source: ReadIndexSource,
+    probe: Arc<LeaderProbe>,
+    progress: Progress,
+    config: Arc<NodeConfig>,
+    context: Arc<ServerContext>,
+    shared: Arc<SharedState>,
+    peers: Peers,
+    raft: Raft,
+    batcher: Arc<Batcher>,
+    leader: Arc<Leader>,
+    tasks: Tasks,
+    storage: Arc<Storage>,
 }
 
 impl Replication {
+    pub(crate) fn new(
+        common: &Common,
+        raft: &Raft,
+        batcher: &Arc<Batcher>,
+        leader: &Arc<Leader>,
+        tasks: &Tasks,
+        storage: &Arc<Storage>,
+    ) -> Replication {
+        let Common { config, clock, shared, peers, .. } = common;
+        let options = &config.options;
+        let source =
+            ReadIndexSource::new(raft.clone(), leader.clone(), shared.clone(), peers.clone(), clock.clone());
+        let timeout = readiness_timeout(options.staleness_max, options.limits.hold, options.election);
+        let probe = LeaderProbe::new(source.clone(), batcher.clone(), options.staleness_max, timeout);
+        Replication {
+            identity: peers.transport().identity(),
+            read_index: ReadIndexQueue::new(options.limits.hold),
+            source,
+            probe: Arc::new(probe),
+            progress: Progress::default(),
+            config: config.clone(),
+            context: common.context.clone(),
+            shared: shared.clone(),
+            peers: peers.clone(),
+            raft: raft.clone(),
+            batcher: batcher.clone(),
+            leader: leader.clone(),
+            tasks: tasks.clone(),
+            storage: storage.clone(),
+        }
+    }
+
+    pub(crate) fn identity(&self) -> PeerIdentity {
+        self.identity
+    }
+
+    /// Returns Raft, for its members, metrics and snapshots. Requests go through the operations of this part instead.
+    pub(crate) fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
     pub(crate) fn start_write_path(&self, proposals: mpsc::Receiver<Proposal>) {
         let seeds = self.config.seeds.clone();
         let Replication { peers, batcher, raft, leader, shared, tasks, .. } = self;
-        let leading =
-            leader.clone().run(raft.clone(), shared.clone(), move || seeds(), proposals, tasks.stop.clone());
-        tasks.critical.spawn("leader", leading);
+        tasks.spawn_critical_with("leader", |stop| {
+            leader.clone().run(raft.clone(), shared.clone(), move || seeds(), proposals, stop)
+        });
         let forwarder = Forwarder {
             peers: peers.clone(),
             batcher: batcher.clone(),
@@ -81,12 +111,12 @@ impl Replication {
             heartbeat: self.config.options.heartbeat,
             election: self.config.options.election,
         };
-        tasks.critical.spawn("batches", forwarder.run(tasks.stop.clone()));
+        tasks.spawn_critical_with("batches", |stop| forwarder.run(stop));
     }
 
     pub(crate) fn start_read_path(&self) {
-        let (queue, source, stop) = (self.read_index.clone(), self.source.clone(), self.tasks.stop.clone());
-        self.tasks.critical.spawn("read index", async move { queue.run(source, stop).await });
+        let (queue, source) = (self.read_index.clone(), self.source.clone());
+        self.tasks.spawn_critical_with("read index", |stop| async move { queue.run(source, stop).await });
         let probe = self.probe.clone();
         self.tasks.spawn_critical("leader probe", async move { probe.run().await });
     }
@@ -95,7 +125,7 @@ impl Replication {
         // An injected disk has no ledger.
         let ledger = self.storage.if_open(|open| open.ledger.clone()).filter(|_| self.config.disk.is_none());
         let Some(ledger) = ledger else { return };
-        self.tasks.critical.spawn("ledger", ledger::run(ledger, self.raft.clone(), self.tasks.stop.clone()));
+        self.tasks.spawn_critical_with("ledger", |stop| ledger::run(ledger, self.raft.clone(), stop));
     }
 
     /// Shuts Raft down. If it is stuck on a full disk, closes the log to unblock it.
@@ -129,6 +159,25 @@ impl Replication {
             && self.shared.standing_of(peer).0 == Standing::Unknown
     }
 
+    /// Returns cluster time, once it is known.
+    pub(crate) fn cluster_time(&self) -> Option<Millis> {
+        self.leader.time.now()
+    }
+
+    /// See [`Backend::due_by`](crate::session::Backend::due_by).
+    pub(crate) fn due_by(&self) -> Option<Millis> {
+        let next = self.shared.next_due();
+        if next == NEVER_DUE {
+            return None;
+        }
+        self.leader.time.leader_upper_bound().filter(|by| next <= *by)
+    }
+
+    /// Replies to a new leader's request for this node's cluster time.
+    pub(crate) fn report_time_to(&self, leader: LeaderId) -> Bytes {
+        ClockReport::encode(self.leader.time.report_to(leader))
+    }
+
     /// Returns cluster time, or the wall clock until that is known.
     pub(super) fn time_ms(&self) -> i64 {
         self.leader.time.now().unwrap_or_else(|| self.source.wall.wall()).0
@@ -143,32 +192,6 @@ impl Replication {
         let members = self.raft.members();
         let clocks = self.leader.time.clocks_ahead(self.identity.node).into_iter();
         clocks.filter(|(node, _)| members.is_voter(*node)).map(|(node, ahead)| (node.0, ahead)).collect()
-    }
-
-    /// Returns whether a group is known to free data in the local state.
-    pub(crate) async fn frees_data(&self, slots: &[Slot]) -> bool {
-        let checked =
-            self.shared.read_async(|replicated| disk_admission::frees_data(slots, &replicated.state));
-        tokio::time::timeout(STATE_LOCK_TIMEOUT, checked).await.unwrap_or(false)
-    }
-
-    /// See [`Backend::claim`](crate::session::Backend::claim).
-    pub(crate) async fn claim_delivery(&self, ticket: Ticket) -> Result<(), Option<Millis>> {
-        let acks = self.batcher.acks();
-        while !acks.is_fresh(ticket) {
-            // The claim is stale, after an election for example. Renewing it reveals whether a longer partition has let
-            // the element go to another client.
-            let requested_at = Instant::now();
-            let renewal = internal::renew_delivery(ticket);
-            let is_renewed = self.batcher.write_internal(renewal).await.is_ok();
-            if !is_renewed
-                || !self.shared.read(|replicated| replicated.state.hand_overs.get(ticket).is_some())
-            {
-                return Err(acks.give_up(ticket));
-            }
-            acks.renewed(ticket, requested_at);
-        }
-        Ok(())
     }
 
     /// Returns the last entry that this node has both applied and fsynced.
@@ -260,10 +283,7 @@ impl Replication {
             async move { peers.progress(node, index, PROGRESS_RPC_TIMEOUT).await.ok() }
         };
         // All waiters for that node share one task, on the consensus runtime.
-        let spawn = |task| {
-            let _guard = self.tasks.handle.enter();
-            self.tasks.critical.until(&self.tasks.stop, &TaskTracker::new()).spawn_once("progress", task);
-        };
+        let spawn = |task| self.tasks.spawn_once_detached("progress", task);
         self.progress.wait_durable(node, index, query, spawn).await;
     }
 }

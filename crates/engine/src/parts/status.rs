@@ -7,7 +7,8 @@ mod facts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_mutations::Mutation;
@@ -16,25 +17,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::replication::IN_DOUBT;
 use super::{
-    Departure, Lifecycle, NodeConfig, Phase, REMOVED, Replication, ReplicationCell, Stage, Storage, Tasks,
+    Common, Departure, Lifecycle, NodeConfig, Phase, REMOVED, ReplicationCell, Stage, Storage, Tasks,
 };
 use crate::apply::shared::SharedState;
 use crate::cluster::LocalNode;
 use crate::cluster::formation::Membership;
 use crate::membership::admin::{Addresses, NodeReport};
 use crate::membership::rules;
-use crate::replication::health::{Bottleneck, NotReady};
-use crate::replication::peers::{PeerReport, Peers};
-use crate::replication::read_index::BEHIND;
-use crate::requests::batcher::{NO_LEADER, OVERLOADED, TIMED_OUT};
-use crate::requests::group::Failure;
+use crate::replication::health::NotReady;
+use crate::replication::peers::Peers;
+use crate::services::restore;
 use crate::session::ServerContext;
 
-/// The reply to a request that has timed out behind a long entry, before it could enter the log.
-const BUSY: &str =
-    "BUSY Quorate is busy running a script or another long command; the command was not executed";
-/// The same while apply waits for memory.
-const PAUSED: &str = "BUSY Quorate is at its memory limit, and waits for a snapshot or an RDB file; the command was not executed";
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// Checks for which a node in `peers` is a learner before the log warns, and between two such warnings.
 const LEARNER_CHECKS_FIRST: u32 = 3;
@@ -43,17 +37,38 @@ const LEARNER_CHECKS_REPEAT: u32 = 3600;
 /// What a node says of itself.
 pub(crate) struct Status {
     /// Reads the allocated bytes of an application's allocator, for `INFO memory`.
-    pub(crate) allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
-    pub(crate) config: Arc<NodeConfig>,
-    pub(crate) storage: Arc<Storage>,
-    pub(crate) context: Arc<ServerContext>,
-    pub(crate) shared: Arc<SharedState>,
-    pub(crate) peers: Peers,
-    pub(crate) lifecycle: Arc<Lifecycle>,
-    pub(crate) replication: ReplicationCell,
+    allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
+    /// The last leader that was reported to a client, or 0.
+    last_leader: AtomicU64,
+    config: Arc<NodeConfig>,
+    context: Arc<ServerContext>,
+    shared: Arc<SharedState>,
+    peers: Peers,
+    lifecycle: Arc<Lifecycle>,
+    storage: Arc<Storage>,
+    replication: ReplicationCell,
 }
 
 impl Status {
+    pub(crate) fn new(
+        common: &Common,
+        lifecycle: &Arc<Lifecycle>,
+        storage: &Arc<Storage>,
+        replication: &ReplicationCell,
+    ) -> Status {
+        Status {
+            allocated_bytes: OnceLock::new(),
+            last_leader: AtomicU64::new(0),
+            config: common.config.clone(),
+            context: common.context.clone(),
+            shared: common.shared.clone(),
+            peers: common.peers.clone(),
+            lifecycle: lifecycle.clone(),
+            storage: storage.clone(),
+            replication: replication.clone(),
+        }
+    }
+
     /// Logs each change of readiness and of its cause. Also warns of learners that are listed in `peers`.
     pub(crate) fn start_log(self: &Arc<Self>, tasks: &Tasks) {
         let expected_voters = match &self.config.options.membership {
@@ -62,25 +77,12 @@ impl Status {
             }
             Membership::Static { .. } | Membership::Join { .. } => BTreeSet::new(),
         };
-        tasks.tracker.spawn(log_changes(self.clone(), expected_voters, tasks.stop.clone()));
+        tasks.spawn_tracked(log_changes(self.clone(), expected_voters, tasks.stop_signal()));
     }
 
-    /// Returns a handle for the replication, which the status itself holds. A strong one would never free the node.
-    pub(crate) fn weak(self: &Arc<Self>) -> Arc<dyn LocalNode> {
-        Arc::new(WeakStatus { status: Arc::downgrade(self), config: self.config.clone() })
-    }
-
-    /// Returns the report for a peer, which has more than the public one.
-    pub(crate) fn peer_report(&self) -> PeerReport {
-        let running = self.replication.get();
-        PeerReport {
-            node: self.report(),
-            leader_priority: self.config.settings.leader_priority,
-            is_paused: self.is_apply_paused(),
-            disk: self.peers.disks.own(),
-            unreachable_voters: running.map_or(0, |running| running.cluster.unreachable_voters()),
-            snapshot_ticket: running.and_then(|running| running.raft.snapshot_ticket()),
-        }
+    /// Makes `INFO memory` report an application's allocator. Only the first call has an effect.
+    pub(crate) fn measure_allocations_with(&self, measure: impl Fn() -> Option<u64> + Send + Sync + 'static) {
+        self.allocated_bytes.get_or_init(|| Box::new(measure));
     }
 
     /// The node's readiness, apart from draining.
@@ -100,7 +102,7 @@ impl Status {
         else {
             return Err(described());
         };
-        let (metrics, members) = (replication.raft.metrics(), replication.raft.members());
+        let (metrics, members) = (replication.raft().metrics(), replication.raft().members());
         if let Some(error) = &metrics.error {
             return Err(NotReady::Ended(error.to_string()));
         }
@@ -108,11 +110,11 @@ impl Status {
             return Err(NotReady::DiskFull);
         }
         if let Some(number) =
-            self.peers.introductions.lock().rival(replication.identity.cluster, Instant::now())
+            self.peers.introductions.lock().rival(replication.identity().cluster, Instant::now())
         {
             return Err(NotReady::OtherCluster { number });
         }
-        if replication.is_waiting_in_doubt() && replication.raft.missing_entry().is_none() {
+        if replication.is_waiting_in_doubt() && replication.raft().missing_entry().is_none() {
             return Err(NotReady::Starting(IN_DOUBT.into()));
         }
         match stage {
@@ -120,12 +122,12 @@ impl Status {
                 return Err(described());
             }
             Stage::Removed | Stage::Ended => return Err(described()),
-            Stage::Leaderless if replication.probe.has_quorum() => {
-                replication.check_replication()?;
+            Stage::Leaderless if replication.has_quorum() => {
+                replication.check_health()?;
                 return Err(NotReady::Starting("catching up with the leader".into()));
             }
             Stage::Leaderless => {
-                let corrupt = replication.raft.missing_entry().map(|entry| {
+                let corrupt = replication.raft().missing_entry().map(|entry| {
                     format!(
                         "waiting for a leader that has entry {}, which is corrupt on this node",
                         entry.index
@@ -139,12 +141,12 @@ impl Status {
         if Mutation::ReadyWithoutQuorum.is_on() && metrics.leader.is_some_and(|id| self.peers.is_alive(id)) {
             return Ok(());
         }
-        replication.check_replication()?;
+        replication.check_health()?;
         if metrics.is_full(&members) {
             return Err(NotReady::QuorumDiskFull);
         }
         // An operator who replaces one disk after another waits for readiness before taking the next voter away.
-        match rules::former_voter(&members, replication.identity.node) {
+        match rules::former_voter(&members, replication.identity().node) {
             Some(former) => Err(NotReady::AwaitingVote { former: former.0 }),
             None => Ok(()),
         }
@@ -155,17 +157,17 @@ impl LocalNode for Status {
     fn report(&self) -> NodeReport {
         let health = self.health();
         let replication = self.replication.get();
-        let metrics = replication.map(|replication| replication.raft.metrics()).unwrap_or_default();
+        let metrics = replication.map(|replication| replication.raft().metrics()).unwrap_or_default();
         let index = |id: Option<quorate_raft::LogId>| id.map_or(0, |id| id.index);
         let problems = [health.as_ref().err().map(ToString::to_string), self.storage.warning()];
         NodeReport {
             version: env!("CARGO_PKG_VERSION").into(),
-            uptime_seconds: self.lifecycle.started.elapsed().as_secs(),
-            incarnation: replication.map_or(0, |replication| replication.identity.incarnation),
+            uptime_seconds: self.lifecycle.uptime().as_secs(),
+            incarnation: replication.map_or(0, |replication| replication.identity().incarnation),
             term: metrics.term,
             leader: metrics.leader.map(|leader| leader.0),
             last_log: metrics.last_log.unwrap_or(0),
-            applied: replication.map_or(0, |replication| replication.shared.applied()),
+            applied: replication.map_or(0, |_| self.shared.applied()),
             snapshot: index(metrics.snapshot),
             first_log: metrics.purged.map_or(0, |id| id.index + 1),
             log_bytes: metrics.log_bytes,
@@ -201,72 +203,18 @@ impl LocalNode for Status {
     }
 }
 
-/// The status is gone only while the last tasks of a dropped node end.
-struct WeakStatus {
-    status: Weak<Status>,
-    config: Arc<NodeConfig>,
-}
-
-impl LocalNode for WeakStatus {
-    fn report(&self) -> NodeReport {
-        self.status.upgrade().map(|status| status.report()).unwrap_or_default()
+impl restore::StartingNode for Status {
+    fn report(&self, progress: String) {
+        self.lifecycle.report_startup(progress);
     }
 
-    fn clocks_ahead(&self) -> BTreeMap<u64, i64> {
-        self.status.upgrade().map(|status| status.clocks_ahead()).unwrap_or_default()
+    fn report_failure(&self, why: String) {
+        tracing::error!("{why}");
+        self.lifecycle.set_waiting_for(&why);
     }
 
-    fn is_apply_paused(&self) -> bool {
-        self.status.upgrade().is_some_and(|status| status.is_apply_paused())
-    }
-
-    fn drain(&self, on: bool) -> bool {
-        self.status.upgrade().is_some_and(|status| status.drain(on))
-    }
-
-    fn announced(&self) -> &Addresses {
-        &self.config.options.announce
-    }
-
-    fn feature_level(&self) -> u32 {
-        self.config.options.feature_level
-    }
-}
-
-impl Replication {
-    /// Checks the state of replication, and names a pause or a long command if the node only waits for that.
-    fn check_replication(&self) -> Result<(), NotReady> {
-        self.probe.check().map_err(|cause| match cause {
-            NotReady::Lagging { bottleneck: Bottleneck::Apply, .. } | NotReady::WritesStalled => {
-                let long = || self.context.long_commands.longest();
-                match self.context.memory.pauses.is_paused() {
-                    true => NotReady::ApplyPaused,
-                    false => long().map_or(cause, |long| NotReady::LongCommand { command: long.name }),
-                }
-            }
-            cause => cause,
-        })
-    }
-
-    /// Replaces the reply to a request that has timed out, if the node knows a more exact cause.
-    #[cold]
-    pub(crate) fn with_cause(&self, failure: Failure) -> Failure {
-        let Failure::Refused(text) = &failure else { return failure };
-        let has_timed_out = [NO_LEADER, TIMED_OUT, OVERLOADED, BEHIND].contains(&text.as_str());
-        let is_paused = self.context.memory.pauses.is_paused();
-        if has_timed_out && (is_paused || self.shared.is_busy()) && self.probe.has_quorum() {
-            return Failure::Refused(if is_paused { PAUSED } else { BUSY }.into());
-        }
-        if text != NO_LEADER && text != TIMED_OUT {
-            return failure;
-        }
-        match self.probe.check() {
-            Ok(()) => failure,
-            Err(NotReady::NoLeader) => Failure::Refused(NO_LEADER.into()),
-            Err(cause) => {
-                Failure::Refused(format!("CLUSTERDOWN Not ready: {cause}; the command was not executed"))
-            }
-        }
+    fn release_memory(&self) {
+        self.context.release_memory();
     }
 }
 
@@ -292,14 +240,14 @@ async fn log_changes(status: Arc<Status>, expected_voters: BTreeSet<u32>, stop: 
                 if logged.take().is_some() {
                     tracing::info!("ready again");
                 }
-                let mut now = rules::unpromoted(&replication.raft.members());
+                let mut now = rules::unpromoted(&replication.raft().members());
                 now.retain(|id| expected_voters.contains(&rules::number_of(*id)));
                 checks = if now == learners { (checks + 1) % LEARNER_CHECKS_REPEAT } else { 0 };
                 learners = now;
                 if checks == LEARNER_CHECKS_FIRST && !learners.is_empty() {
                     let ids = learners.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
                     tracing::warn!(
-                        voters = rules::voters(&replication.raft.members()).len(),
+                        voters = rules::voters(&replication.raft().members()).len(),
                         "nodes listed in peers are learners and do not count towards the quorum; unless \
                          that is intended, run: quorate cluster promote {ids}"
                     );

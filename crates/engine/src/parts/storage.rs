@@ -8,9 +8,9 @@
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use quorate_storage::{DataDir, Disk};
+use quorate_storage::{DataDir, Disk, DiskProbe};
 
-use super::Tasks;
+use super::{Error, Tasks};
 
 const FILES_MISSING: &str = "files in data-dir were deleted or moved, and a restart would lose this node's data; save it \
                              with `quorate backup` before you stop the node";
@@ -18,15 +18,30 @@ const FILES_MISSING: &str = "files in data-dir were deleted or moved, and a rest
 pub(crate) struct Storage {
     tasks: Tasks,
     /// Set once startup has created the directory.
-    pub(crate) disk: OnceLock<Arc<dyn Disk>>,
+    disk: OnceLock<Arc<dyn Disk>>,
     /// Open from Raft's start until the node stops.
     directory: Mutex<Option<DataDir>>,
     missing_file: Mutex<Option<String>>,
 }
 
 impl Storage {
-    pub(crate) fn new(tasks: Tasks) -> Storage {
-        Storage { tasks, disk: OnceLock::new(), directory: Mutex::default(), missing_file: Mutex::default() }
+    pub(crate) fn new(tasks: &Tasks) -> Storage {
+        Storage {
+            tasks: tasks.clone(),
+            disk: OnceLock::new(),
+            directory: Mutex::default(),
+            missing_file: Mutex::default(),
+        }
+    }
+
+    /// Records the disk on which the directory was created, and returns it.
+    pub(super) fn attach(&self, disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
+        self.disk.get_or_init(|| disk).clone()
+    }
+
+    /// Returns a probe of the disk's free space and fsync time.
+    pub(super) fn new_probe(&self) -> Option<DiskProbe> {
+        self.disk.get().cloned().map(DiskProbe::new)
     }
 
     /// Keeps the directory, and so its lock, until the node stops.
@@ -59,9 +74,10 @@ impl Storage {
     pub(crate) async fn check_files(&self) -> bool {
         let files = self.if_open(|open| (open.log.clone(), open.snapshots.clone()));
         let Some((log, snapshots)) = files else { return false };
-        let missing = self.tasks.blocking.run(move || quorate_storage::missing_file(&log, &snapshots)).await;
+        let missing =
+            self.tasks.blocking().run(move || quorate_storage::missing_file(&log, &snapshots)).await;
         // A node that has stopped may be quarantining its files.
-        if self.tasks.stop.is_cancelled() {
+        if self.tasks.is_stopping() {
             return false;
         }
         let before = std::mem::replace(&mut *self.missing_file.lock(), missing.clone());
@@ -94,10 +110,16 @@ impl Storage {
         }
     }
 
+    /// See [`Node::retire_data`](crate::Node::retire_data).
+    pub(crate) fn retire_data(&self) -> Result<(), Error> {
+        let Some(disk) = self.disk.get() else { return Ok(()) };
+        DataDir::retire(disk.as_ref()).map_err(|error| Error::Storage(Arc::new(error)))
+    }
+
     /// Deletes the data that this node has kept from before its removal, if any.
     pub(super) async fn free_retired_data(self: Arc<Self>) {
         let Some(disk) = self.disk.get().cloned() else { return };
-        if let Err(error) = self.tasks.blocking.run(move || DataDir::free_retired(disk.as_ref())).await {
+        if let Err(error) = self.tasks.blocking().run(move || DataDir::free_retired(disk.as_ref())).await {
             tracing::warn!(%error, "cannot delete the data from before this node's removal");
         }
     }

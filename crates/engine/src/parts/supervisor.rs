@@ -5,36 +5,63 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_raft::Raft;
 use tokio::time::Instant;
 
 use super::{
-    Clients, Error, Lifecycle, Phase, Replication, ReplicationCell, Storage, Tasks, Telemetry, Transition,
+    ClusterCell, Common, Error, Lifecycle, Phase, ReplicationCell, Storage, Tasks, Telemetry, Transition,
 };
+use crate::clients::blocked::BlockedClients;
 use crate::clients::notifications::Notification;
 use crate::membership::admin::Call;
 use crate::replication::peers::Peers;
+use crate::session::ServerContext;
 
 pub(crate) struct Supervisor {
-    pub(crate) peers: Peers,
-    pub(crate) lifecycle: Arc<Lifecycle>,
-    pub(crate) clients: Arc<Clients>,
-    pub(crate) storage: Arc<Storage>,
-    pub(crate) telemetry: Arc<Telemetry>,
-    pub(crate) replication: ReplicationCell,
-    pub(crate) tasks: Tasks,
+    context: Arc<ServerContext>,
+    peers: Peers,
+    blocked: Arc<BlockedClients>,
+    tasks: Tasks,
+    lifecycle: Arc<Lifecycle>,
+    storage: Arc<Storage>,
+    replication: ReplicationCell,
+    cluster: ClusterCell,
+    telemetry: Arc<Telemetry>,
 }
 
 impl Supervisor {
+    pub(crate) fn new(
+        common: &Common,
+        tasks: &Tasks,
+        lifecycle: &Arc<Lifecycle>,
+        storage: &Arc<Storage>,
+        replication: &ReplicationCell,
+        cluster: &ClusterCell,
+        telemetry: &Arc<Telemetry>,
+    ) -> Supervisor {
+        Supervisor {
+            context: common.context.clone(),
+            peers: common.peers.clone(),
+            blocked: common.blocked.clone(),
+            tasks: tasks.clone(),
+            lifecycle: lifecycle.clone(),
+            storage: storage.clone(),
+            replication: replication.clone(),
+            cluster: cluster.clone(),
+            telemetry: telemetry.clone(),
+        }
+    }
+
     /// Stops the node when a critical task exits.
     pub(crate) async fn run(&self) {
         let ended = tokio::select! {
             // Check the stop first: a normal shutdown also ends the tasks.
             biased;
-            () = self.tasks.stop.cancelled() => return,
-            ended = self.tasks.critical.ended() => ended,
+            () = self.tasks.stopping() => return,
+            ended = self.tasks.critical().ended() => ended,
         };
         // Most tasks exit because Raft has stopped, so prefer Raft's error.
-        let error = match self.replication.get().and_then(|replication| replication.raft.metrics().error) {
+        let error = match self.replication.get().and_then(|replication| replication.raft().metrics().error) {
             Some(error) => Error::Raft(Arc::new(quorate_raft::Error::Stopped(error))),
             None => Error::system("a critical task exited unexpectedly", std::io::Error::other(ended)),
         };
@@ -42,9 +69,9 @@ impl Supervisor {
     }
 
     /// Starts a critical task that exits when Raft has stopped by itself.
-    pub(crate) fn start_raft_watch(&self, replication: &Replication) {
-        let mut metrics = replication.raft.metrics_watch();
-        self.tasks.critical.spawn("consensus", async move {
+    pub(crate) fn start_raft_watch(&self, raft: &Raft) {
+        let mut metrics = raft.metrics_watch();
+        self.tasks.critical().spawn("consensus", async move {
             // The channel closes if Raft stops without reporting an error.
             let _ = metrics.wait_for(|metrics| metrics.error.is_some()).await;
         });
@@ -52,10 +79,10 @@ impl Supervisor {
 
     /// Transfers leadership, and refuses new connections even if no other node could take over.
     pub(crate) async fn drain(&self) {
-        if let Some(replication) = self.replication.get() {
+        if let Some((replication, cluster)) = self.replication.get().zip(self.cluster.get()) {
             // Without a successor, the other nodes elect a leader, which only takes longer.
-            let drain = Call::Drain { node: replication.identity.node.0, on: true };
-            let _ = replication.cluster.call(drain).await;
+            let drain = Call::Drain { node: replication.identity().node.0, on: true };
+            let _ = cluster.call(drain).await;
         }
         self.lifecycle.set_draining(true);
     }
@@ -73,9 +100,8 @@ impl Supervisor {
             let is_starting = matches!(*self.lifecycle.phase(), Phase::Starting(_));
             let deadline = Instant::now() + if is_starting { Duration::ZERO } else { drain_max };
             // Disconnect blocked clients, so that no more elements are popped for them.
-            let blocked = &self.clients.blocked;
-            blocked.dismiss();
-            while !(blocked.is_empty() && replication.batcher.is_drained()) && Instant::now() < deadline {
+            self.blocked.dismiss();
+            while !(self.blocked.is_empty() && replication.is_drained()) && Instant::now() < deadline {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         }
@@ -84,13 +110,12 @@ impl Supervisor {
 
     /// Stops the node without waiting for open requests, and closes its files.
     pub(crate) async fn shut_down(&self) {
-        self.close_batcher();
-        self.clients.blocked.close();
+        self.close_writes();
+        self.blocked.close();
         self.stop_tasks().await;
         self.telemetry.notify_peers_of_loss().await;
         self.peers.transport().shutdown().await;
-        self.tasks.tracker.close();
-        self.tasks.tracker.wait().await;
+        self.tasks.join().await;
         self.storage.close();
         self.lifecycle.advance(Transition::Stopped);
     }
@@ -99,8 +124,8 @@ impl Supervisor {
     pub(crate) async fn fail(&self, error: Error) {
         tracing::error!(%error, "fatal error; stopping the node");
         self.lifecycle.advance(Transition::Failed(error));
-        self.clients.blocked.close();
-        self.close_batcher();
+        self.blocked.close();
+        self.close_writes();
         self.stop_tasks().await;
         self.telemetry.notify_peers_of_loss().await;
         self.peers.transport().shutdown().await;
@@ -108,12 +133,12 @@ impl Supervisor {
 
     /// Stops all participation in the cluster.
     pub(super) async fn stop_as_removed(&self, index: u64) {
-        let Clients { context, blocked, .. } = &*self.clients;
+        let Supervisor { context, blocked, .. } = self;
         self.lifecycle.advance(Transition::Removed { index });
         // No message and no element will arrive any more, and only a disconnect shows their clients that.
         context.notifications.enqueue(vec![Notification::Gap], || context.tunables().output_limits);
         blocked.close();
-        self.close_batcher();
+        self.close_writes();
         self.stop_tasks().await;
         self.peers.transport().shutdown().await;
     }
@@ -130,19 +155,19 @@ impl Supervisor {
     /// Stops serving at once, and quarantines the data so that a restart joins as a new member.
     pub(super) async fn stop_and_quarantine(&self, error: Error, reason: &str) {
         self.lifecycle.advance(Transition::Failed(error));
-        self.close_batcher();
+        self.close_writes();
         self.stop_tasks().await;
         self.storage.quarantine(reason);
     }
 
-    fn close_batcher(&self) {
+    fn close_writes(&self) {
         if let Some(replication) = self.replication.get() {
-            replication.batcher.close();
+            replication.close_writes();
         }
     }
 
     async fn stop_tasks(&self) {
-        self.tasks.stop.cancel();
+        self.tasks.stop();
         if let Some(replication) = self.replication.get() {
             replication.shut_down_raft().await;
         }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use quorate_raft::CriticalTasks;
 use quorate_service::{Blocking, restart_on_panic};
 use quorate_storage::Executor;
-use tokio::runtime::{Handle, Runtime};
-use tokio_util::sync::CancellationToken;
+use tokio::runtime::{EnterGuard, Handle, Runtime};
+use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::{Error, NodeConfig};
@@ -22,14 +23,14 @@ const BLOCKING_THREADS_MAX: usize = 16;
 /// Spawns a node's tasks. Clones share the stop signal.
 #[derive(Clone)]
 pub(crate) struct Tasks {
-    pub(crate) handle: Handle,
-    pub(crate) stop: CancellationToken,
+    handle: Handle,
+    stop: CancellationToken,
     /// The tasks that a shutdown waits for.
-    pub(crate) tracker: TaskTracker,
+    tracker: TaskTracker,
     /// The tasks whose exit stops the node.
-    pub(crate) critical: CriticalTasks,
+    critical: CriticalTasks,
     /// Where blocking work runs.
-    pub(crate) blocking: Blocking,
+    blocking: Blocking,
     /// `None` if the node runs on its caller's runtime.
     runtime: Option<Arc<RaftRuntime>>,
 }
@@ -75,11 +76,90 @@ impl Tasks {
         self.spawn_critical(name, restart_on_panic(name, start, || ()));
     }
 
+    /// Spawns work that must not end before the node stops. It gets the stop signal, and must then end by itself.
+    pub(super) fn spawn_critical_with<F>(&self, name: &'static str, work: impl FnOnce(CancellationToken) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.critical.spawn(name, work(self.stop.clone()));
+    }
+
+    /// Spawns work that may end, but whose panic stops the node. A shutdown waits for it.
+    pub(crate) fn spawn_once(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+        self.critical.spawn_once(name, work);
+    }
+
+    /// Like [`Tasks::spawn_once`], but from any runtime, and a shutdown does not wait for it.
+    pub(super) fn spawn_once_detached(
+        &self,
+        name: &'static str,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let _guard = self.enter();
+        self.critical.until(&self.stop, &TaskTracker::new()).spawn_once(name, work);
+    }
+
+    /// Spawns work that a shutdown waits for, and does not cancel.
+    pub(crate) fn spawn_tracked(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.tracker.spawn(work);
+    }
+
+    /// Spawns work from any runtime. A shutdown neither cancels it nor waits for it.
+    pub(crate) fn spawn_detached<F>(&self, work: F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        self.handle.spawn(work)
+    }
+
     fn until_stop<F: Future>(&self, work: F) -> impl Future<Output = ()> + use<F> {
         let (stop, work) = (self.stop.clone(), Box::pin(work));
         async move {
             stop.run_until_cancelled(work).await;
         }
+    }
+
+    /// Makes this thread spawn on the node's runtime, until the guard is dropped.
+    pub(crate) fn enter(&self) -> EnterGuard<'_> {
+        self.handle.enter()
+    }
+
+    /// Signals all tasks to stop.
+    pub(super) fn stop(&self) {
+        self.stop.cancel();
+    }
+
+    /// Waits until the tasks that a shutdown waits for have ended.
+    pub(super) async fn join(&self) {
+        self.tracker.close();
+        self.tracker.wait().await;
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stop.is_cancelled()
+    }
+
+    /// Resolves when the tasks are signalled to stop.
+    pub(crate) fn stopping(&self) -> WaitForCancellationFuture<'_> {
+        self.stop.cancelled()
+    }
+
+    // The rest is for lower layers and other crates, which cannot name this type.
+
+    pub(crate) fn stop_signal(&self) -> CancellationToken {
+        self.stop.clone()
+    }
+
+    pub(crate) fn critical(&self) -> &CriticalTasks {
+        &self.critical
+    }
+
+    pub(crate) fn blocking(&self) -> Blocking {
+        self.blocking
+    }
+
+    pub(super) fn runtime(&self) -> &Handle {
+        &self.handle
     }
 }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_raft::{Instruments, NodeId};
-use quorate_storage::{Disk, DiskProbe, LatencyHistogram};
+use quorate_storage::{DiskProbe, LatencyHistogram};
 use tokio::time::Instant;
 
 use self::history::History;
@@ -24,7 +24,7 @@ use self::lost_writes::LostWrites;
 use self::peers::PeerTable;
 use self::reports::Sections;
 use self::shutdowns::Shutdowns;
-use super::{NodeConfig, Replication, ReplicationCell, Status, Storage, Tasks};
+use super::{Common, Lifecycle, NodeConfig, Replication, ReplicationCell, Status, Storage, Tasks};
 use crate::cluster::LocalNode;
 use crate::host::clock::SharedClock;
 use crate::host::process;
@@ -40,22 +40,23 @@ const WINDOW_SAMPLES: usize = 5;
 const SLOW_FSYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Telemetry {
-    pub(crate) records: Records,
-    pub(crate) config: Arc<NodeConfig>,
-    pub(crate) clock: Arc<SharedClock>,
-    pub(crate) context: Arc<ServerContext>,
-    pub(crate) peers: Peers,
-    pub(crate) status: Arc<Status>,
-    pub(crate) storage: Arc<Storage>,
-    pub(crate) replication: ReplicationCell,
+    records: Records,
+    config: Arc<NodeConfig>,
+    clock: Arc<SharedClock>,
+    context: Arc<ServerContext>,
+    peers: Peers,
+    lifecycle: Arc<Lifecycle>,
+    storage: Arc<Storage>,
+    replication: ReplicationCell,
+    status: Arc<Status>,
 }
 
 /// What a node records only for monitoring.
 #[derive(Default)]
-pub(crate) struct Records {
-    pub(crate) peers: Mutex<PeerTable>,
-    pub(crate) shutdowns: Shutdowns,
-    pub(crate) lost_writes: LostWrites,
+struct Records {
+    peers: Mutex<PeerTable>,
+    shutdowns: Shutdowns,
+    lost_writes: LostWrites,
     history: Mutex<History>,
     sections: Sections,
     window: Mutex<VecDeque<Latencies>>,
@@ -65,25 +66,39 @@ pub(crate) struct Records {
     probe_started: Mutex<Option<Instant>>,
 }
 
-impl Records {
-    /// Returns whether the recent fsyncs, or the one that is running, take long enough to stall the node.
-    pub(crate) fn is_disk_slow(&self) -> bool {
-        let window = self.window.lock();
-        let recent = window.front().zip(window.back()).map(|(first, last)| last.fsync.since(&first.fsync));
-        let times =
-            [recent.and_then(|recent| recent.mean()), self.probe_started.lock().map(|at| at.elapsed())];
-        times.into_iter().flatten().any(|time| time >= SLOW_FSYNC_TIMEOUT)
-    }
-}
-
 impl Telemetry {
+    pub(crate) fn new(
+        common: &Common,
+        lifecycle: &Arc<Lifecycle>,
+        storage: &Arc<Storage>,
+        replication: &ReplicationCell,
+        status: &Arc<Status>,
+    ) -> Telemetry {
+        Telemetry {
+            records: Records::default(),
+            config: common.config.clone(),
+            clock: common.clock.clone(),
+            context: common.context.clone(),
+            peers: common.peers.clone(),
+            lifecycle: lifecycle.clone(),
+            storage: storage.clone(),
+            replication: replication.clone(),
+            status: status.clone(),
+        }
+    }
+
     pub(crate) fn start(self: &Arc<Self>, tasks: &Tasks) {
         // An injected disk is not probed.
-        let (this, disk) =
-            (self.clone(), self.storage.disk.get().filter(|_| self.config.disk.is_none()).cloned());
+        let (this, probe) = (self.clone(), self.storage.new_probe().filter(|_| self.config.disk.is_none()));
         tasks.spawn(async move {
-            tokio::join!(history::watch(&this), slide_window(&this), probe_disk(&this, disk))
+            tokio::join!(history::watch(&this), slide_window(&this), probe_disk(&this, probe))
         });
+    }
+
+    /// Starts logging possible losses of writes, and adding them to the recent events.
+    pub(crate) fn start_loss_warnings(self: &Arc<Self>, tasks: &Tasks, replication: Arc<Replication>) {
+        let this = self.clone();
+        tasks.spawn(async move { replication.warn_of_losses(|time_ms| this.record_loss(time_ms)).await });
     }
 
     pub(crate) fn metrics(&self) -> NodeMetrics {
@@ -128,7 +143,7 @@ impl Telemetry {
 
     fn add_cluster_view(&self, replication: &Replication, metrics: &mut NodeMetrics) {
         let (me, raft, members) =
-            (replication.identity.node, replication.raft.metrics(), replication.raft.members());
+            (replication.identity().node, replication.raft().metrics(), replication.raft().members());
         let voters = members.voter_ids();
         let is_reachable = |node: &&NodeId| **node == me || self.peers.is_alive(**node);
         let is_healthy = |node: &&NodeId| match **node {
@@ -138,8 +153,7 @@ impl Telemetry {
         let healthy = voters.iter().filter(is_healthy).count();
         metrics.node = me.0;
         metrics.committed = raft.committed.map_or(0, |id| id.index);
-        metrics.lease_reads_local = replication.source.lease_reads.local.load(Relaxed);
-        metrics.lease_reads_fallback = replication.source.lease_reads.fallback.load(Relaxed);
+        replication.add_lease_reads(metrics);
         metrics.lost_writes = self.records.lost_writes.by_member(|node| members.nodes.contains_key(&node));
         metrics.voter = voters.contains(&me);
         metrics.voters = voters.len() as u64;
@@ -157,7 +171,7 @@ impl Telemetry {
         metrics.disk = self.records.space.lock().map(|(size_bytes, free_bytes)| DiskMetrics {
             size_bytes,
             free_bytes,
-            reserved_bytes: replication.raft.instruments().reserved_bytes(),
+            reserved_bytes: replication.raft().instruments().reserved_bytes(),
             full: raft.disk_full,
         });
     }
@@ -166,7 +180,7 @@ impl Telemetry {
         let (requests, replication) = (&self.context.requests, self.replication.get());
         let of_raft = |pick: fn(&Instruments) -> &LatencyHistogram| {
             replication
-                .map(|replication| Histogram::of(pick(replication.raft.instruments())))
+                .map(|replication| Histogram::of(pick(replication.raft().instruments())))
                 .unwrap_or_default()
         };
         let log =
@@ -176,9 +190,7 @@ impl Telemetry {
             commit: Histogram::of(&requests.commit),
             fsync: log.plus(&Histogram::of(&self.records.probes)),
             apply: of_raft(|raft| &raft.apply),
-            read_index: replication
-                .map(|replication| Histogram::of(&replication.read_index.latency))
-                .unwrap_or_default(),
+            read_index: replication.map(|replication| replication.read_index_latency()).unwrap_or_default(),
             snapshot_write: of_raft(|raft| &raft.snapshot_write),
             snapshot_install: of_raft(|raft| &raft.snapshot_install),
             round_trip: self.records.peers.lock().round_trips(),
@@ -191,16 +203,27 @@ impl Telemetry {
     }
 
     /// Adds a loss report to the recent events.
-    pub(super) fn record_loss(&self, time_ms: i64) {
+    fn record_loss(&self, time_ms: i64) {
         self.records.history.lock().record(time_ms, EventKind::WriteLoss, NodeId(0), 0);
     }
 
     /// Adds a change of a member to the recent events.
     pub(crate) fn record_event(&self, kind: EventKind, node: NodeId) {
         let term =
-            self.replication.get().map_or(0, |replication| replication.raft.leadership().borrow().term);
+            self.replication.get().map_or(0, |replication| replication.raft().leadership().borrow().term);
         let time_ms = self.time_ms();
         self.records.history.lock().record(time_ms, kind, node, term);
+    }
+
+    /// Returns whether the recent fsyncs, or the one that is running, take long enough to stall the node.
+    pub(super) fn is_disk_slow(&self) -> bool {
+        let window = self.records.window.lock();
+        let recent = window.front().zip(window.back()).map(|(first, last)| last.fsync.since(&first.fsync));
+        let times = [
+            recent.and_then(|recent| recent.mean()),
+            self.records.probe_started.lock().map(|at| at.elapsed()),
+        ];
+        times.into_iter().flatten().any(|time| time >= SLOW_FSYNC_TIMEOUT)
     }
 }
 
@@ -223,8 +246,8 @@ async fn slide_window(telemetry: &Telemetry) {
 
 /// Measures the free space. If the log has completed no fsync since the last round, because it is idle or its disk
 /// hangs, it also times one of its own.
-async fn probe_disk(telemetry: &Telemetry, disk: Option<Arc<dyn Disk>>) {
-    let Some(mut probe) = disk.map(DiskProbe::new) else { return };
+async fn probe_disk(telemetry: &Telemetry, probe: Option<DiskProbe>) {
+    let Some(mut probe) = probe else { return };
     let (records, mut last_syncs) = (&telemetry.records, None);
     let mut rounds = telemetry.peers.transport().ticker().every(SAMPLE_INTERVAL);
     loop {

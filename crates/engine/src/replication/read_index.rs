@@ -253,14 +253,33 @@ pub(crate) struct ReadIndexSource {
     pub(crate) peers: Peers,
     /// Whether the last lease request is unanswered. Each request carries a promise not to vote, so repeating it to a
     /// dead leader would keep delaying the election.
-    pub(crate) lease_unanswered: Arc<AtomicBool>,
+    lease_unanswered: Arc<AtomicBool>,
     pub(crate) wall: Arc<SharedClock>,
     /// The wall-clock time at which this node's lease ends.
-    pub(crate) lease_ends: Arc<AtomicI64>,
+    lease_ends: Arc<AtomicI64>,
     pub(crate) lease_reads: Arc<LeaseReads>,
 }
 
 impl ReadIndexSource {
+    pub(crate) fn new(
+        raft: Raft,
+        leader: Arc<Leader>,
+        shared: Arc<SharedState>,
+        peers: Peers,
+        wall: Arc<SharedClock>,
+    ) -> ReadIndexSource {
+        ReadIndexSource {
+            raft,
+            leader,
+            shared,
+            peers,
+            wall,
+            lease_unanswered: Arc::default(),
+            lease_ends: Arc::default(),
+            lease_reads: Arc::default(),
+        }
+    }
+
     /// Returns the condition for a local read that starts now, if the lease is valid by both clocks.
     pub(crate) fn lease_read(&self) -> Option<LeaseRead> {
         // Loaded before the lease and stored after it, so that a new lease's end never extends an old lease.

@@ -199,7 +199,6 @@ impl Discovery<'_> {
 
     /// The peer addresses of the other members.
     fn members(&self) -> BTreeSet<String> {
-        let Some(cluster) = self.node.cluster() else { return BTreeSet::new() };
-        cluster.raft.members().nodes.into_values().map(|info| info.peer).collect()
+        self.node.cluster().map(Cluster::peer_addresses).unwrap_or_default()
     }
 }

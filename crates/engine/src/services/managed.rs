@@ -9,13 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_raft::NodeId;
+use quorate_raft::{AlignedTicker, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::membership::admin::{Refusal, RefusalKind};
-use crate::membership::voters;
 
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
 /// A surplus node that is unreachable for this long is removed.
@@ -68,8 +67,8 @@ impl ManagedMembership {
 }
 
 /// Follows the wanted number of voters, until it is dropped.
-pub(crate) async fn reconcile(managed: Arc<ManagedMembership>, cluster: Arc<Cluster>) {
-    let mut ticker = cluster.peers.transport().ticker().every(RECONCILE_INTERVAL);
+pub(crate) async fn reconcile(managed: Arc<ManagedMembership>, cluster: Arc<Cluster>, ticker: AlignedTicker) {
+    let mut ticker = ticker.every(RECONCILE_INTERVAL);
     let (mut last, mut rounds) = (None, 0_u32);
     let mut absences = Absences::default();
     loop {
@@ -84,10 +83,7 @@ pub(crate) async fn reconcile(managed: Arc<ManagedMembership>, cluster: Arc<Clus
         }
         last = obstacle;
 
-        let leads = cluster.raft.leadership().borrow().leader_is_me;
-        let mut absent = voters::surplus(&cluster.raft.members(), wanted);
-        absent.retain(|node| leads && *node != cluster.me && !cluster.peers.is_alive(*node));
-        let overdue = absences.update(&absent, Instant::now());
+        let overdue = absences.update(&cluster.absent_surplus(wanted), Instant::now());
         if !overdue.is_empty() {
             let nodes = Vec::from_iter(overdue.iter().map(ToString::to_string)).join(", ");
             match cluster.remove_learners(overdue).await {

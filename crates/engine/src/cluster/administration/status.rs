@@ -97,4 +97,15 @@ impl Cluster {
             nodes: BTreeMap::from([(self.me.0, me)]),
         }
     }
+
+    /// Returns the peer addresses of all members.
+    pub(crate) fn peer_addresses(&self) -> BTreeSet<String> {
+        self.raft.members().nodes.into_values().map(|info| info.peer).collect()
+    }
+
+    /// See [`Node::leader_priorities`](crate::Node::leader_priorities).
+    pub(crate) fn leader_priorities(&self) -> BTreeMap<u64, u64> {
+        let priorities = self.raft.members().nodes.into_keys().map(|id| (id.0, self.priority_of(id)));
+        priorities.filter(|(_, priority)| *priority > 0).collect()
+    }
 }

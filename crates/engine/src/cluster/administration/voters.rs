@@ -67,4 +67,12 @@ impl Cluster {
             (Standing::Member | Standing::Unknown, _) => None,
         }
     }
+
+    /// Returns the unreachable nodes beyond the `wanted` voters, if this node leads.
+    pub(crate) fn absent_surplus(&self, wanted: u32) -> BTreeSet<NodeId> {
+        let leads = self.raft.leadership().borrow().leader_is_me;
+        let mut absent = voters::surplus(&self.raft.members(), wanted);
+        absent.retain(|node| leads && *node != self.me && !self.peers.is_alive(*node));
+        absent
+    }
 }

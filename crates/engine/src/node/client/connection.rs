@@ -182,7 +182,7 @@ impl Connection {
         // Tokio's budget belongs to one task, and would make the pipeline wait for that task's thread.
         let running: BoxFuture<'static, ()> = Box::pin(coop::unconstrained(pipeline.run(requests)));
         if kind == Kind::Detached {
-            self.node.inner.tasks.handle.spawn(running);
+            self.node.inner.tasks.spawn_detached(running);
             return Step::Wait;
         }
         self.poll(running)
@@ -197,7 +197,7 @@ impl Connection {
         let Queued { id, mut shape, mut requests, replies } =
             state.queue.pop_front().expect("a call is queued");
         let mut calls = SmallVec::from_buf([(requests.len(), replies)]);
-        let node = &self.node.inner;
+        let node = &self.node.inner.common;
         // A full disk and `CLIENT PAUSE` each stop only some commands.
         if !state.queue.is_empty() && !node.peers.disks.restricts() && !node.context.pause.holds(true) {
             let has_local_reads = state.session.as_ref().is_some_and(|session| session.has_local_reads());

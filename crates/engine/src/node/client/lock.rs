@@ -113,14 +113,14 @@ impl Client {
         let mut releases: Option<Subscription> = None;
         let mut late_attempts = 0;
         while late_attempts < LATE_ATTEMPTS_MAX {
-            let (sent, contender) = (Moment::now(&node.clock), claim.clone());
+            let (sent, contender) = (Moment::now(&node.common.clock), claim.clone());
             // The task keeps the claim, so that the release of a cancelled call cannot overtake this attempt.
-            let attempt = node.tasks.handle.spawn(async move { contender.acquire().await });
+            let attempt = node.tasks.spawn_detached(async move { contender.acquire().await });
             match attempt.await.map_err(|_| ClientError::Unknown)?? {
-                Attempt::Acquired { token } if sent.elapsed(&node.clock) < ttl / 2 => {
-                    let lost = node.tasks.stop.child_token();
+                Attempt::Acquired { token } if sent.elapsed(&node.common.clock) < ttl / 2 => {
+                    let lost = node.tasks.stop_signal().child_token();
                     let held = Arc::new(Held { claim, renewed: Mutex::new(sent), lost: lost.clone() });
-                    node.tasks.handle.spawn(lost.run_until_cancelled_owned(held.clone().keep_renewed()));
+                    node.tasks.spawn_detached(lost.run_until_cancelled_owned(held.clone().keep_renewed()));
                     return Ok(Lock { token, held });
                 }
                 Attempt::Acquired { .. } => late_attempts += 1,
@@ -190,7 +190,7 @@ impl Held {
     fn remaining(&self) -> Option<Duration> {
         let renewed = *self.renewed.lock();
         let remaining =
-            (self.claim.ttl * 3 / 4).saturating_sub(renewed.elapsed(&self.claim.node().inner.clock));
+            (self.claim.ttl * 3 / 4).saturating_sub(renewed.elapsed(&self.claim.node().inner.common.clock));
         if remaining.is_zero() {
             self.lost.cancel();
         }
@@ -200,7 +200,7 @@ impl Held {
     async fn keep_renewed(self: Arc<Self>) {
         while let Some(remaining) = self.remaining() {
             tokio::time::sleep(remaining.saturating_sub(self.claim.ttl / 2)).await;
-            let sent = Moment::now(&self.claim.node().inner.clock);
+            let sent = Moment::now(&self.claim.node().inner.common.clock);
             match self.claim.renew().await {
                 Ok(true) if self.remaining().is_some() => *self.renewed.lock() = sent,
                 Ok(_) => self.lost.cancel(),

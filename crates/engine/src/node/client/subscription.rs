@@ -103,7 +103,7 @@ impl Client {
                 "CLUSTERDOWN The node cannot replicate the subscription{cause}"
             )));
         }
-        let (client, stop) = (session.client_handle(), node.inner.tasks.stop.clone());
+        let (client, stop) = (session.client_handle(), node.inner.tasks.stop_signal());
         let ended = Box::pin(async move {
             stop.run_until_cancelled(client.killed()).await;
             if stop.is_cancelled() { SubscriptionError::Stopped } else { SubscriptionError::Gap }

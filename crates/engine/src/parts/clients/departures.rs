@@ -16,8 +16,9 @@ use quorate_raft::{NodeId, Raft};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::parts::Replication;
+use super::Clients;
 use crate::replication::peers::Peers;
+use crate::requests::batcher::Batcher;
 use quorate_machine::state::internal;
 use quorate_machine::state::machine::Replicated;
 
@@ -50,8 +51,13 @@ async fn check(peers: &Peers, node: NodeId) {
 }
 
 /// On the leader: reports the nodes that are dead or have long been unreachable.
-pub(super) async fn report_absent_nodes(replication: Arc<Replication>, stop: CancellationToken) {
-    let Replication { raft, batcher, peers, shared, .. } = &*replication;
+pub(super) async fn report_absent_nodes(
+    part: Arc<Clients>,
+    raft: Raft,
+    batcher: Arc<Batcher>,
+    stop: CancellationToken,
+) {
+    let Clients { peers, shared, .. } = &*part;
     let mut rounds = peers.transport().ticker().every(CHECK_INTERVAL);
     let (mut leadership, mut deaths) = (raft.leadership(), peers.deaths());
     let (me, began) = (batcher.origin().node, Instant::now());

@@ -15,10 +15,10 @@ use quorate_raft::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::Clients;
 use crate::clients::notifications::outbox::Outgoing;
 use crate::clients::notifications::tracking::redirect_broke;
 use crate::membership::rules;
-use crate::parts::Replication;
 use crate::session::{OutputLimits, remote_clients};
 
 /// How long a send is retried.
@@ -27,7 +27,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// How often other nodes are notified that this node has monitors.
 const MONITOR_ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Replication {
+impl Clients {
     /// See [`Backend::query_other_nodes`](crate::session::Backend::query_other_nodes).
     pub(crate) async fn query_other_nodes(&self, client: Option<u64>, request: Bytes) -> i64 {
         let number = client.and_then(|id| self.context.clients.remote_node_of(id));
@@ -52,23 +52,27 @@ impl Replication {
         };
         join_all(self.reachable_peers().into_iter().map(query)).await.into_iter().flatten().collect()
     }
-}
 
-pub(super) async fn run(replication: Arc<Replication>, stop: CancellationToken) {
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = relay_messages(&replication) => {}
-        () = announce_monitors(&replication) => {}
+    /// Returns the other members that are reachable. There are none before Raft runs.
+    fn reachable_peers(&self) -> Vec<NodeId> {
+        self.replication.get().map(|replication| replication.reachable_peers()).unwrap_or_default()
     }
 }
 
-async fn relay_messages(replication: &Replication) {
-    let relay = &replication.context.clients.relay;
+pub(super) async fn run(part: Arc<Clients>, stop: CancellationToken) {
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = relay_messages(&part) => {}
+        () = announce_monitors(&part) => {}
+    }
+}
+
+async fn relay_messages(part: &Clients) {
+    let relay = &part.context.clients.relay;
     let mut in_flight = FuturesUnordered::new();
     loop {
         let messages = relay.take();
-        in_flight
-            .extend(messages.into_iter().map(|(number, messages)| deliver(replication, number, messages)));
+        in_flight.extend(messages.into_iter().map(|(number, messages)| deliver(part, number, messages)));
         tokio::select! {
             _ = timeout(MONITOR_ANNOUNCE_INTERVAL, relay.arrived()) => {}
             Some(()) = in_flight.next() => {}
@@ -76,15 +80,13 @@ async fn relay_messages(replication: &Replication) {
     }
 }
 
-async fn announce_monitors(replication: &Replication) {
+async fn announce_monitors(part: &Clients) {
     loop {
         sleep(MONITOR_ANNOUNCE_INTERVAL).await;
-        if replication.context.notifications.monitors.has_local() {
-            let watches = remote_clients::encode_monitor_announcement(replication.context.clients.number());
-            let calls = replication
-                .reachable_peers()
-                .into_iter()
-                .map(|node| replication.peers.client_ops(node, watches.clone()));
+        if part.context.notifications.monitors.has_local() {
+            let watches = remote_clients::encode_monitor_announcement(part.context.clients.number());
+            let calls =
+                part.reachable_peers().into_iter().map(|node| part.peers.client_ops(node, watches.clone()));
             // A node that misses this is notified in the next round.
             let _ = join_all(calls).await;
         }
@@ -92,21 +94,21 @@ async fn announce_monitors(replication: &Replication) {
 }
 
 /// Sends messages to a node, followed by those that are queued meanwhile.
-async fn deliver(replication: &Replication, number: u32, messages: Vec<Outgoing>) {
+async fn deliver(part: &Clients, number: u32, messages: Vec<Outgoing>) {
     let mut next = Some(messages);
     while let Some(messages) = next {
-        let replies = send(replication, number, &messages).await;
-        handle_undelivered(messages, replies.as_deref(), &replication.context.tunables().output_limits);
-        next = replication.context.clients.relay.next(number);
+        let replies = send(part, number, &messages).await;
+        handle_undelivered(messages, replies.as_deref(), &part.context.tunables().output_limits);
+        next = part.context.clients.relay.next(number);
     }
 }
 
-async fn send(replication: &Replication, number: u32, messages: &[Outgoing]) -> Option<Vec<i64>> {
+async fn send(part: &Clients, number: u32, messages: &[Outgoing]) -> Option<Vec<i64>> {
     let (body, deadline) = (remote_clients::encode_outgoing(messages), Instant::now() + SEND_TIMEOUT);
     loop {
-        let node = replication.reachable_peers().into_iter().rfind(|node| rules::number_of(*node) == number);
+        let node = part.reachable_peers().into_iter().rfind(|node| rules::number_of(*node) == number);
         if let Some(node) = node
-            && let Some(replies) = replication.peers.client_ops(node, body.clone()).await
+            && let Some(replies) = part.peers.client_ops(node, body.clone()).await
         {
             return Some(replies);
         }

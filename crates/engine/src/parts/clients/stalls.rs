@@ -4,31 +4,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::Clients;
 use crate::clients::stalls::RUNNING_INTERVAL;
-use crate::membership::rules;
 use crate::metrics::IncidentKind;
+use crate::parts::Stage;
 use crate::parts::membership::PING_INTERVAL;
-use crate::parts::{Replication, ReplicationCell, Stage, Telemetry};
 
 /// How late the reply to a ping may be.
 const PING_DELAY_MAX: Duration = Duration::from_millis(250);
+/// The age of the last reply of a peer that has missed no ping.
+const PING_AGE_MAX: Duration = PING_INTERVAL.saturating_add(PING_DELAY_MAX);
 /// The shortest interval between two warnings about dropped writes.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until the node stops.
-pub(super) async fn watch(part: Arc<Clients>, replication: ReplicationCell, telemetry: Arc<Telemetry>) {
-    let Clients { context, shared, peers, lifecycle, tasks, .. } = &*part;
+pub(super) async fn watch(part: Arc<Clients>, stop: CancellationToken) {
+    let Clients { context, shared, peers, lifecycle, replication, telemetry, .. } = &*part;
     let mut rounds = peers.transport().ticker().every(RUNNING_INTERVAL);
     let (clients, mut log) = (&context.clients, DropLog::default());
     // As of the previous round, because a busy node is always a few entries behind some peer.
     let mut applied_elsewhere = 0;
-    while tasks.stop.run_until_cancelled(rounds.tick()).await.is_some() {
+    while stop.run_until_cancelled(rounds.tick()).await.is_some() {
         let is_stalled = match lifecycle.stage() {
             Stage::Serving => {
                 shared.applied() < applied_elsewhere
-                    || !replication.get().is_some_and(|replication| replication.reaches_quorum())
+                    || !replication.get().is_some_and(|replication| replication.reaches_quorum(PING_AGE_MAX))
             }
             Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp => true,
             Stage::Configuring | Stage::Leaderless | Stage::Reloading | Stage::Removed | Stage::Ended => true,
@@ -37,25 +39,10 @@ pub(super) async fn watch(part: Arc<Clients>, replication: ReplicationCell, tele
         if let Some(replication) = replication.get().filter(|_| lifecycle.has_caught_up()) {
             replication.note_voters();
         }
-        applied_elsewhere = telemetry.records.peers.lock().highest_applied();
+        applied_elsewhere = telemetry.highest_applied_by_peers();
         log.update(clients.incidents.total(IncidentKind::WriteDropped), LOG_INTERVAL);
     }
     log.update(clients.incidents.total(IncidentKind::WriteDropped), Duration::ZERO);
-}
-
-impl Replication {
-    /// Records whether other nodes could continue without this one. Only a node that has caught up knows its voters.
-    pub(crate) fn note_voters(&self) {
-        let voters = rules::voters(&self.raft.members_watch().borrow());
-        self.context.clients.stalls.set_only_voter(voters.into_iter().eq([self.identity.node]));
-    }
-
-    /// Whether enough voters have replied to their last ping. Peers reply from memory, even during a script or an fsync.
-    fn reaches_quorum(&self) -> bool {
-        let members = Arc::clone(&self.raft.members_watch().borrow());
-        let replies = |node: &&_| self.peers.replied_within(**node, PING_INTERVAL + PING_DELAY_MAX);
-        rules::voters(&members).iter().filter(replies).count() >= rules::others_in_quorum(&members)
-    }
 }
 
 /// The number of dropped writes that have been logged, and when the last line was written.

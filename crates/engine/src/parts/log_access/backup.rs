@@ -39,9 +39,8 @@ impl BackupFile {
 
 impl LogAccess {
     pub(crate) async fn backup(&self) -> Result<Backup, Refusal> {
-        let replication = self.apply_acknowledged().await?;
-        let taken =
-            replication.cluster.take_snapshot().await.map_err(|error| unavailable(error.to_string()))?;
+        self.apply_acknowledged().await?;
+        let taken = self.cluster()?.take_snapshot().await.map_err(|error| unavailable(error.to_string()))?;
         let snapshots = self.storage.if_open(|open| open.snapshots.clone());
         let snapshots = snapshots.ok_or_else(|| unavailable("the node is stopping"))?;
         let newest = snapshots.list().into_iter().next();

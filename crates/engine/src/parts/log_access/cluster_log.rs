@@ -189,8 +189,8 @@ impl LogAccess {
     /// Returns the other members, responsive ones first.
     fn other_members(&self) -> Vec<NodeId> {
         let Some(replication) = self.replication.get() else { return Vec::new() };
-        let mut members: Vec<_> = replication.raft.members().nodes.into_keys().collect();
-        members.retain(|member| *member != replication.identity.node);
+        let mut members: Vec<_> = replication.raft().members().nodes.into_keys().collect();
+        members.retain(|member| *member != replication.identity().node);
         members.sort_by_key(|member| !self.peers.is_alive(*member));
         members
     }

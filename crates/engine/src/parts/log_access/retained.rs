@@ -71,17 +71,17 @@ impl LogAccess {
         let (replication, log, snapshots) = self.open_storage()?;
         let first = log.state().purged.map_or(0, |purged| purged.index + 1);
         Ok(Retained {
-            cluster: replication.identity.cluster,
-            entries: first..applied_end(replication, &log).max(first),
+            cluster: replication.identity().cluster,
+            entries: first..self.applied_end(replication, &log).max(first),
             snapshots: snapshots.list().iter().filter_map(stored).collect(),
-            time_ms: replication.shared.clock().0,
-            is_space_short: replication.raft.is_space_short(),
+            time_ms: self.shared.clock().0,
+            is_space_short: replication.raft().is_space_short(),
         })
     }
 
     pub(crate) async fn sync_applied(&self) -> Result<(), Refusal> {
         let replication = self.apply_acknowledged().await?;
-        if replication.wait_on_disks(replication.shared.applied()).await {
+        if replication.wait_on_disks(self.shared.applied()).await {
             Ok(())
         } else {
             Err(unavailable("a majority of voters has not fsynced the latest writes in time"))
@@ -90,8 +90,8 @@ impl LogAccess {
 
     pub(crate) fn read_log(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Refusal> {
         let (replication, log, _) = self.open_storage()?;
-        let range = range.start..range.end.min(applied_end(replication, &log));
-        let (first, me) = (range.start, replication.identity.node);
+        let range = range.start..range.end.min(self.applied_end(replication, &log));
+        let (first, me) = (range.start, replication.identity().node);
         let read = if range.is_empty() { Ok(Vec::new()) } else { log.read(range, bytes_max) };
         // A purge may also overtake the read, and make it fail.
         let is_purged = log.state().purged.is_some_and(|purged| purged.index >= first);
@@ -111,13 +111,17 @@ impl LogAccess {
         let open = self.storage.if_open(|open| (&**replication, open.log.clone(), open.snapshots.clone()));
         open.ok_or_else(|| unavailable("the node is stopping"))
     }
-}
 
-/// Returns the index after the last applied entry that is on a majority of disks.
-fn applied_end(replication: &Replication, log: &Log) -> u64 {
-    let applied = replication.shared.applied();
-    // The log stores only a durable commit index, and has it before Raft has contact with a leader.
-    replication.raft.durable_commit().max(log.state().committed).map_or(0, |id| id.index.min(applied) + 1)
+    /// Returns the index after the last applied entry that is on a majority of disks.
+    fn applied_end(&self, replication: &Replication, log: &Log) -> u64 {
+        let applied = self.shared.applied();
+        // The log stores only a durable commit index, and has it before Raft has contact with a leader.
+        replication
+            .raft()
+            .durable_commit()
+            .max(log.state().committed)
+            .map_or(0, |id| id.index.min(applied) + 1)
+    }
 }
 
 fn stored(info: &SnapshotInfo) -> Option<StoredSnapshot> {

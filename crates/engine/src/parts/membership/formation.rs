@@ -7,7 +7,7 @@ use super::Member;
 use crate::cluster::formation::{FormRequest, Membership};
 use crate::cluster::former_cluster;
 use crate::membership::introductions::Introduction;
-use crate::parts::{Stage, Status};
+use crate::parts::Stage;
 use crate::replication::peers::{Discovered, Form, cluster_id};
 
 impl Member {
@@ -20,11 +20,11 @@ impl Member {
 
     /// Replies to DISCOVER.
     pub(crate) fn describe(&self) -> Discovered {
-        let Status { config, peers, lifecycle, storage, replication, .. } = &*self.status;
+        let Member { config, peers, lifecycle, storage, replication, .. } = self;
         let identity = peers.transport().identity();
         let (formed, undecided) = match replication.get() {
             // The first entry of every log is a membership, but Raft reports it only shortly after reading the log.
-            Some(replication) => (storage.has_log() || !replication.raft.members().nodes.is_empty(), false),
+            Some(replication) => (storage.has_log() || !replication.raft().members().nodes.is_empty(), false),
             None => {
                 let may_have_cluster = match &config.options.membership {
                     Membership::Static { number, peers: all } => {
@@ -54,7 +54,7 @@ impl Member {
             return Err(format!("this node already belongs to cluster {mine:032x}").into());
         }
         // Until it has read its data directory, it does not know whether it was restored.
-        if mine == 0 && self.status.lifecycle.stage() != Stage::Blank {
+        if mine == 0 && self.lifecycle.stage() != Stage::Blank {
             return Err("the node is starting".into());
         }
         self.peers.restore_status().check(self.number().unwrap_or_default(), mine != 0, form.restore)?;

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -48,8 +47,7 @@ pub(super) async fn log_leader_changes(raft: Raft, stop: CancellationToken) {
 }
 
 pub(super) async fn run(member: Arc<Member>, replication: Arc<Replication>) {
-    let (raft, me, records) =
-        (&replication.raft, member.peers.transport().identity().node, &member.telemetry.records);
+    let (raft, me) = (replication.raft(), member.peers.transport().identity().node);
     let results = Arc::new(PingResults::default());
     let mut reachability = Reachability::default();
     // Peers that are unreachable after a graceful shutdown, and have caused no warning yet.
@@ -58,7 +56,7 @@ pub(super) async fn run(member: Arc<Member>, replication: Arc<Replication>) {
     let (mut next, mut has_freed_space) = (Instant::now(), false);
     loop {
         tokio::select! {
-            () = member.tasks.stop.cancelled() => return,
+            () = member.tasks.stopping() => return,
             () = tokio::time::sleep_until(next) => {}
         }
         if next.elapsed() > PING_INTERVAL {
@@ -74,9 +72,9 @@ pub(super) async fn run(member: Arc<Member>, replication: Arc<Replication>) {
             INITIAL_PING_INTERVAL
         });
         let peers: Vec<NodeId> = members.nodes.keys().copied().filter(|node| *node != me).collect();
-        records.peers.lock().start_round(&peers, member.shared.applied(), Instant::now());
+        member.telemetry.record_ping_round(&peers, member.shared.applied());
         note_disk_lag(&member, &replication);
-        let restarting = records.shutdowns.restarting();
+        let restarting = member.telemetry.restarting_members();
         for node in peers {
             let error = || results.errors.lock().remove(&node).unwrap_or_default();
             match reachability.update(node, member.peers.is_alive(node), Instant::now()) {
@@ -117,13 +115,11 @@ pub(super) async fn run(member: Arc<Member>, replication: Arc<Replication>) {
                 None => {}
             }
         }
-        if let Some(index) =
-            results.removals.removed_at(&replication, member.config.managed.as_deref(), &members)
-        {
+        if let Some(index) = results.removals.removed_at(&member, replication.identity().node, &members) {
             return member.stop_as_removed(index).await;
         }
         if raft.is_space_short() && !std::mem::replace(&mut has_freed_space, true) {
-            member.tasks.tracker.spawn(replication.storage.clone().free_retired_data());
+            member.tasks.spawn_tracked(member.storage.clone().free_retired_data());
         }
         let others: Vec<_> = voters.iter().copied().filter(|node| *node != me).collect();
         match member.divergence.compare(&others, voters.len() / 2 + 1) {
@@ -141,9 +137,8 @@ pub(super) async fn run(member: Arc<Member>, replication: Arc<Replication>) {
 
 /// Lets the readiness check distinguish a slow disk of this node from a problem of the cluster.
 fn note_disk_lag(member: &Member, replication: &Replication) {
-    let records = &member.telemetry.records;
-    let lag = records.peers.lock().highest_applied().saturating_sub(member.shared.applied());
-    replication.probe.disk_lag.store(if lag > 0 && records.is_disk_slow() { lag } else { 0 }, Relaxed);
+    let lag = member.telemetry.highest_applied_by_peers().saturating_sub(member.shared.applied());
+    replication.note_disk_lag(if lag > 0 && member.telemetry.is_disk_slow() { lag } else { 0 });
 }
 
 async fn ping(member: Arc<Member>, raft: Raft, results: Arc<PingResults>, node: NodeId, is_voter: bool) {
@@ -158,7 +153,7 @@ async fn ping(member: Arc<Member>, raft: Raft, results: Arc<PingResults>, node: 
             return;
         }
     };
-    member.telemetry.records.peers.lock().record_reply(node, pong.applied, sent, Instant::now());
+    member.telemetry.record_pong(node, pong.applied, sent);
     member.divergence.record_peer(node, pong.checks);
     member.peers.note_applied(node, pong.applied, member.shared.applied());
     // If this process was paused meanwhile, the sample is old.
@@ -171,7 +166,7 @@ async fn ping(member: Arc<Member>, raft: Raft, results: Arc<PingResults>, node: 
     let requested = Instant::now();
     let Some(report) = member.peers.peer_report(node, PING_INTERVAL).await else { return };
     member.peers.note_readiness(node, &report.node);
-    member.telemetry.records.lost_writes.record_report(node, &report.node);
+    member.telemetry.record_peer_report(node, &report.node);
     raft.record_snapshot_ticket(node, report.snapshot_ticket, requested);
 }
 

@@ -10,8 +10,7 @@ use quorate_raft::{Members, NodeId};
 use super::Member;
 use crate::apply::shared::Standing;
 use crate::membership::rules;
-use crate::parts::{Error, REMOVED, Replication};
-use crate::services::managed::ManagedMembership;
+use crate::parts::{Error, REMOVED};
 
 /// How long a node waits to apply its own log before it concludes that the log lacks a node.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,18 +43,12 @@ impl RemovalReports {
     }
 
     /// Returns a log index at which this node is known to have been removed. `members` is its latest membership.
-    pub(super) fn removed_at(
-        &self,
-        replication: &Replication,
-        managed: Option<&ManagedMembership>,
-        members: &Members,
-    ) -> Option<u64> {
-        let me = replication.identity.node;
-        let mut reports = self.later_than(replication.shared.standing_of(me));
+    pub(super) fn removed_at(&self, member: &Member, me: NodeId, members: &Members) -> Option<u64> {
+        let mut reports = self.later_than(member.shared.standing_of(me));
         // Without managed membership, a removed node only stops.
-        let Some(managed) = managed else { return reports.into_values().max() };
+        let Some(managed) = &member.config.managed else { return reports.into_values().max() };
         // Raft reports the membership only shortly after it has read the log.
-        if members.nodes.is_empty() && replication.storage.has_log() {
+        if members.nodes.is_empty() && member.storage.has_log() {
             return None;
         }
         reports.extend(managed.removal_reports());
@@ -84,18 +77,18 @@ impl Member {
 
     /// Stops this node if `peer`, which has a log of the same cluster, shows that this node runs on an old disk image.
     pub(crate) fn check_peer_is_known(&self, peer: NodeId) {
-        let Some(replication) = self.status.replication.get() else { return };
+        let Some(replication) = self.replication.get() else { return };
         if !replication.has_other_history(peer)
             || Mutation::OldVoterServes.is_on()
             || Mutation::OnePeerRemoves.is_on()
         {
             return;
         }
-        let (replication, supervisor, stop) =
-            (replication.clone(), self.supervisor.clone(), self.tasks.stop.clone());
-        self.tasks.tracker.spawn(async move {
-            let last = replication.raft.metrics().last_log.unwrap_or(0);
-            let applied = tokio::time::timeout(APPLY_TIMEOUT, replication.shared.wait_applied(last));
+        let (replication, shared, supervisor, stop) =
+            (replication.clone(), self.shared.clone(), self.supervisor.clone(), self.tasks.stop_signal());
+        self.tasks.spawn_tracked(async move {
+            let last = replication.raft().metrics().last_log.unwrap_or(0);
+            let applied = tokio::time::timeout(APPLY_TIMEOUT, shared.wait_applied(last));
             if applied.await.is_err() || !replication.has_other_history(peer) || stop.is_cancelled() {
                 return;
             }

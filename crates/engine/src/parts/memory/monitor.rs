@@ -69,7 +69,7 @@ impl Monitor {
             true => Urgency::Quiet,
             false => Urgency::Busy,
         };
-        if part.gate.compactor.run(&part.shared, memory, urgency) {
+        if part.memory_gate.compactor.run(&part.shared, memory, urgency) {
             return None;
         }
         Some(if memory.measured.used_bytes.load(Relaxed) > limit / 2 { NEAR_INTERVAL } else { FAR_INTERVAL })
@@ -151,10 +151,10 @@ impl Monitor {
     }
 }
 
-/// Publishes the memory of the log. Batches that wait to be proposed here count as unwritten entries.
+/// Publishes the memory of the log.
 fn measure_log(part: &Memory) {
     let Some(replication) = part.replication.get() else { return };
-    let (log, measured) = (replication.raft.log_memory(), &part.context.memory.measured);
-    measured.log_backlog_bytes.store((log.backlog_bytes + replication.leader.inbox_bytes()) as u64, Relaxed);
+    let (log, measured) = (replication.log_memory(), &part.context.memory.measured);
+    measured.log_backlog_bytes.store(log.backlog_bytes as u64, Relaxed);
     measured.log_cache_bytes.store(log.cache_bytes as u64, Relaxed);
 }

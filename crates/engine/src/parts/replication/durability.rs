@@ -3,13 +3,11 @@
 //! Raft decides what is committed and who may lead. A node is *in doubt* after a crash that may have lost entries which
 //! it had confirmed from memory. The leader proposes the loss report ([`crate::replication::leader`]).
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_mutations::Mutation;
 
 use super::Replication;
-use crate::parts::Telemetry;
 use crate::requests::internal_requests;
 
 /// The readiness reason of a node that is in doubt and has no leader.
@@ -64,10 +62,9 @@ impl Replication {
         self.raft.end_doubt();
     }
 
-    /// Logs a lasting doubt and each loss report.
-    pub(crate) fn start_loss_warnings(self: &Arc<Self>, telemetry: Arc<Telemetry>) {
-        let this = self.clone();
-        self.tasks.spawn(async move { tokio::join!(this.log_doubt(), this.log_losses(&telemetry)) });
+    /// Logs a lasting doubt and each loss report. Calls `on_loss` with the time of each report.
+    pub(crate) async fn warn_of_losses(&self, on_loss: impl Fn(i64)) {
+        tokio::join!(self.log_doubt(), self.log_losses(on_loss));
     }
 
     async fn log_doubt(&self) {
@@ -80,7 +77,7 @@ impl Replication {
         }
     }
 
-    async fn log_losses(&self, telemetry: &Telemetry) {
+    async fn log_losses(&self, on_loss: impl Fn(i64)) {
         let (mut reports, mut logged) = (self.shared.durability.loss.subscribe(), None);
         reports.mark_changed();
         while reports.changed().await.is_ok() {
@@ -93,7 +90,7 @@ impl Replication {
                     reported_ms = loss.reported_ms,
                     "acknowledged writes may be missing: all voters stopped without a graceful shutdown"
                 );
-                telemetry.record_loss(loss.reported_ms);
+                on_loss(loss.reported_ms);
             }
         }
     }

@@ -1,20 +1,65 @@
-//! The read modes `lease` and `local`, which can serve a read without a request to the leader.
+//! The read path: the read index, and the read modes `lease` and `local`, which can do without a request to the leader.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_keyspace::Millis;
-use quorate_raft::LeaseRead;
+use quorate_raft::{LeadershipAck, LeaseRead, NodeId, ServiceError};
 
 use super::Replication;
-use crate::replication::read_index::BEHIND;
+use crate::replication::peers::encode_lease;
+use crate::replication::read_index::{BEHIND, ReadIndex};
 use crate::requests::group::{Failure, Slot};
 
+/// The pause after a failed request for the commit index, unless the leader changes first.
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// The reply to a local read that would exceed `staleness-max`.
 const TOO_STALE: &str =
     "CLUSTERDOWN This node has had no contact with a leader within staleness-max; the read would be stale";
 
 impl Replication {
+    /// Waits until this node has applied a new read index. Returns the earliest time to read at.
+    pub(crate) fn wait_read_index(&self) -> impl Future<Output = Result<Millis, Failure>> {
+        self.read_index.wait(false)
+    }
+
+    /// Obtains a read index as soon as there is a leader.
+    pub(crate) async fn first_read_index(&self) -> ReadIndex {
+        let mut leadership = self.raft.leadership();
+        loop {
+            leadership.mark_unchanged();
+            if let Some(read_index) = self.probe.probe(true).await {
+                return read_index;
+            }
+            tokio::select! {
+                // After Raft has stopped, this branch is disabled and only the backoff remains.
+                Ok(()) = leadership.changed() => {}
+                () = tokio::time::sleep(RETRY_BACKOFF) => {}
+            }
+        }
+    }
+
+    /// Replies to a peer's request for a read index, which may include a lease.
+    pub(crate) async fn serve_read_index(
+        &self,
+        sender: NodeId,
+        with_lease: bool,
+        body: Bytes,
+    ) -> Result<Bytes, ServiceError> {
+        if self.has_other_history(sender) {
+            return Err("the requester was never a member".into());
+        }
+        let requester = LeadershipAck::decode(body).map(|ack| (sender, ack));
+        // A request without a leadership ack is a health probe, for which no client waits.
+        if requester.is_some() {
+            self.raft.notify_commit_eagerly(sender);
+        }
+        let wants_lease = with_lease && requester.is_some();
+        let (index, lease) = self.source.serve(requester, wants_lease).await?;
+        Ok(if with_lease { encode_lease(index, lease) } else { Bytes::copy_from_slice(&index.encode()) })
+    }
+
     /// Waits until `reads`, or any read if they are unknown, can be served in read mode `lease`. Renews a lease that is
     /// about to expire.
     pub(crate) async fn lease_read_index(&self, reads: Option<&[Slot]>) -> Result<Millis, Failure> {

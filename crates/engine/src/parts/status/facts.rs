@@ -13,27 +13,27 @@ const PORT: SettingId = SettingId::of("port");
 impl Status {
     pub(crate) fn facts(&self) -> NodeFacts {
         let options = &self.config.options;
-        let uptime = self.lifecycle.started.elapsed();
-        let run_id = self.lifecycle.run_id.clone();
+        let uptime = self.lifecycle.uptime();
+        let run_id = self.lifecycle.run_id().to_owned();
         let port = self.context.node_settings.number(PORT);
         let resp_port = u16::try_from(port).unwrap_or(0);
         let Some(replication) = self.replication.get() else {
             let show_roles = options.show_roles;
             return NodeFacts { run_id, uptime, resp_port, show_roles, ..NodeFacts::default() };
         };
-        let metrics = replication.raft.metrics();
+        let metrics = replication.raft().metrics();
         let leader = metrics.leader.map(|leader| leader.0);
         if let Some(leader) = leader {
-            replication.last_leader.store(leader, Ordering::Relaxed);
+            self.last_leader.store(leader, Ordering::Relaxed);
         }
-        let last_leader = Some(replication.last_leader.load(Ordering::Relaxed)).filter(|&id| id != 0);
-        let members = replication.raft.members();
+        let last_leader = Some(self.last_leader.load(Ordering::Relaxed)).filter(|&id| id != 0);
+        let members = replication.raft().members();
         let index = |id: Option<quorate_raft::LogId>| id.map_or(0, |id| id.index);
         let role = match metrics.role {
             quorate_raft::Role::Leader => Role::Leader,
             quorate_raft::Role::Follower => Role::Follower,
             quorate_raft::Role::Candidate => Role::Candidate,
-            quorate_raft::Role::Learner if members.nodes.contains_key(&replication.identity.node) => {
+            quorate_raft::Role::Learner if members.nodes.contains_key(&replication.identity().node) => {
                 Role::Learner
             }
             _ => Role::Outsider,
@@ -43,26 +43,26 @@ impl Status {
             resp: info.resp.clone(),
             sentinel: info.sentinel.clone(),
             voter: members.is_voter(*id),
-            alive: *id == replication.identity.node || self.peers.is_replicating(*id),
-            closed: *id != replication.identity.node && !self.peers.is_ready(*id),
+            alive: *id == replication.identity().node || self.peers.is_replicating(*id),
+            closed: *id != replication.identity().node && !self.peers.is_ready(*id),
             durable: metrics.replication.get(id).map(|matched| index(*matched)),
         });
         NodeFacts {
-            cluster: format!("{:032x}", replication.identity.cluster),
-            node: replication.identity.node.0,
+            cluster: format!("{:032x}", replication.identity().cluster),
+            node: replication.identity().node.0,
             run_id,
             role: Some(role),
             show_roles: options.show_roles,
             leader,
             last_leader,
-            in_touch: replication.probe.has_quorum(),
+            in_touch: replication.has_quorum(),
             term: metrics.term,
             members: members.collect(),
             last_log: metrics.last_log.unwrap_or(0),
             first_log: metrics.purged.map_or(0, |id| id.index + 1),
             log_bytes: metrics.log_bytes,
             committed: index(metrics.committed),
-            applied: replication.shared.applied(),
+            applied: self.shared.applied(),
             snapshot: index(metrics.snapshot),
             snapshot_unix_seconds: metrics.snapshots.newest_ms / 1000,
             snapshot_running: metrics.snapshots.is_running,
@@ -72,8 +72,8 @@ impl Status {
             uptime,
             config_file: options.config_file.clone(),
             allocated_bytes: self.allocated_bytes.get().and_then(|measure| measure()),
-            expired_keys: replication.shared.expired(),
-            evicted_keys: replication.shared.evicted(),
+            expired_keys: self.shared.expired(),
+            evicted_keys: self.shared.evicted(),
         }
     }
 }

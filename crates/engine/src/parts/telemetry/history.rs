@@ -45,16 +45,16 @@ impl History {
 /// Records changes of the leader and of the membership until Raft stops.
 pub(super) async fn watch(telemetry: &Telemetry) {
     let Some(replication) = telemetry.replication.get() else { return };
-    let (mut leadership, mut members) = (replication.raft.leadership(), replication.raft.members_watch());
+    let (mut leadership, mut members) = (replication.raft().leadership(), replication.raft().members_watch());
     let (mut known_leader, mut known_members) = (None, Arc::<Members>::default());
     loop {
-        let is_caught_up = telemetry.status.lifecycle.has_caught_up();
+        let is_caught_up = telemetry.lifecycle.has_caught_up();
         let now = *leadership.borrow_and_update();
         if let Some(leader) = now.leader
             && known_leader.replace((now.term, leader)) != Some((now.term, leader))
             && (is_caught_up || now.leader_is_me)
         {
-            let cause = now.leader_is_me.then(|| match replication.raft.instruments().campaign(now.term) {
+            let cause = now.leader_is_me.then(|| match replication.raft().instruments().campaign(now.term) {
                 Some(Campaign::Transfer) => ElectionCause::Transfer,
                 Some(Campaign::LeaderExited) => ElectionCause::LeaderExited,
                 None if is_caught_up => ElectionCause::Timeout,

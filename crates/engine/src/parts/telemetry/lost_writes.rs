@@ -34,7 +34,7 @@ struct Witness {
 
 /// The notices that this node has received, and whether it has sent its own.
 #[derive(Debug, Default)]
-pub(crate) struct LostWrites {
+pub(super) struct LostWrites {
     witnesses: Mutex<BTreeMap<u64, Witness>>,
     /// The notices of witnesses that have rejoined, which a peer may still repeat.
     outdated: Mutex<Vec<Witness>>,
@@ -70,7 +70,7 @@ impl LostWrites {
     }
 
     /// Takes a peer's report. A witness that is ready after a restart has the cluster's log.
-    pub(crate) fn record_report(&self, node: NodeId, report: &NodeReport) {
+    fn record_report(&self, node: NodeId, report: &NodeReport) {
         let has_rejoined = |witness: &Witness| report.ready && report.incarnation > witness.incarnation;
         let mut witnesses = self.witnesses.lock();
         if witnesses.get(&node.0).is_some_and(has_rejoined) {
@@ -93,11 +93,16 @@ impl Telemetry {
         });
     }
 
+    /// Takes a peer's report, which may show that a witness has rejoined.
+    pub(crate) fn record_peer_report(&self, node: NodeId, report: &NodeReport) {
+        self.records.lost_writes.record_report(node, report);
+    }
+
     /// Notifies the peers if Raft has stopped because the cluster has lost writes. Call it before the peer port closes.
     pub(crate) async fn notify_peers_of_loss(&self) {
         let Some(replication) = self.replication.get() else { return };
-        let Some(entry) = replication.raft.lost_entry() else { return };
-        let (node, incarnation) = (replication.identity.node.0, replication.identity.incarnation);
+        let Some(entry) = replication.raft().lost_entry() else { return };
+        let (node, incarnation) = (replication.identity().node.0, replication.identity().incarnation);
         let witness = Witness { node, incarnation, entry: entry.index };
         self.records.lost_writes.notified.get_or_init(|| self.send_notice(witness)).await;
     }
@@ -106,7 +111,7 @@ impl Telemetry {
         let Some(replication) = self.replication.get() else { return };
         let witnesses: Vec<Witness> = self.records.lost_writes.witnesses.lock().values().copied().collect();
         for witness in witnesses {
-            if replication.raft.members().nodes.contains_key(&NodeId(witness.node)) {
+            if replication.raft().members().nodes.contains_key(&NodeId(witness.node)) {
                 self.send_notice(witness).await;
             }
         }

@@ -8,14 +8,14 @@ use quorate_raft::NodeId;
 use quorate_storage::LatencyHistogram;
 use tokio::time::Instant;
 
-use super::millis;
+use super::{Telemetry, millis};
 use crate::metrics::{Histogram, PeerMetrics};
 
 /// How many rounds of this node's own progress are kept. A longer lag is reported as that many rounds.
 const PROGRESS_MAX: usize = 3600;
 
 #[derive(Debug, Default)]
-pub(crate) struct PeerTable {
+pub(super) struct PeerTable {
     peers: BTreeMap<NodeId, Peer>,
     /// This node's applied index at each round in which it had advanced.
     progress: VecDeque<(u64, Instant)>,
@@ -33,7 +33,7 @@ struct Peer {
 
 impl PeerTable {
     /// Starts a round of pings to these peers, and forgets all others.
-    pub(crate) fn start_round(&mut self, peers: &[NodeId], applied: u64, now: Instant) {
+    fn start_round(&mut self, peers: &[NodeId], applied: u64, now: Instant) {
         self.peers.retain(|node, _| peers.contains(node));
         for node in peers {
             self.peers.entry(*node).or_insert_with(|| Peer {
@@ -54,7 +54,7 @@ impl PeerTable {
     }
 
     /// Records the reply to a ping that was sent at `sent`, with the peer's applied index.
-    pub(crate) fn record_reply(&mut self, node: NodeId, applied: u64, sent: Instant, now: Instant) {
+    fn record_reply(&mut self, node: NodeId, applied: u64, sent: Instant, now: Instant) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         (peer.last_contact, peer.applied) = (now, applied);
         peer.round_trip.record(now - sent);
@@ -64,11 +64,6 @@ impl PeerTable {
         let oldest_missing = self.progress.get(self.progress.partition_point(|(index, _)| *index <= applied));
         peer.lag_entries = own.saturating_sub(applied);
         peer.lag_ms = oldest_missing.map_or(0, |(_, at)| millis(sent.saturating_duration_since(*at)));
-    }
-
-    /// Returns the highest index that a peer has reported as applied.
-    pub(crate) fn highest_applied(&self) -> u64 {
-        self.peers.values().map(|peer| peer.applied).max().unwrap_or(0)
     }
 
     pub(super) fn metrics(&self, now: Instant) -> BTreeMap<u64, PeerMetrics> {
@@ -87,6 +82,22 @@ impl PeerTable {
     }
 }
 
+impl Telemetry {
+    /// Records the start of a round of pings to `peers`, at which this node has applied the entry `applied`.
+    pub(crate) fn record_ping_round(&self, peers: &[NodeId], applied: u64) {
+        self.records.peers.lock().start_round(peers, applied, Instant::now());
+    }
+
+    /// Records the reply to a ping that was sent at `sent`, with the peer's applied index.
+    pub(crate) fn record_pong(&self, node: NodeId, applied: u64, sent: Instant) {
+        self.records.peers.lock().record_reply(node, applied, sent, Instant::now());
+    }
+
+    /// Returns the highest index that a peer has reported as applied.
+    pub(crate) fn highest_applied_by_peers(&self) -> u64 {
+        self.records.peers.lock().peers.values().map(|peer| peer.applied).max().unwrap_or(0)
+    }
+}
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

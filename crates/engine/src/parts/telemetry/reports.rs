@@ -90,13 +90,13 @@ impl Telemetry {
     }
 
     fn id(&self) -> NodeId {
-        self.replication.get().map_or_else(NodeId::default, |replication| replication.identity.node)
+        self.replication.get().map_or_else(NodeId::default, |replication| replication.identity().node)
     }
 
     async fn collect(&self, request: Request, timeout: Duration) -> Reports<Bytes> {
         let me = self.id();
-        let replication = self.replication.get().filter(|_| !self.status.lifecycle.is_removed());
-        let members = replication.map(|replication| replication.raft.members()).unwrap_or_default();
+        let replication = self.replication.get().filter(|_| !self.lifecycle.is_removed());
+        let members = replication.map(|replication| replication.raft().members()).unwrap_or_default();
         let body = json(&request);
         let query = |node: NodeId| {
             let call = self.peers.transport().call(node, Channel::Admin, SECTION, body.clone(), timeout);

@@ -18,7 +18,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// When each node last sent a notice.
 #[derive(Debug, Default)]
-pub(crate) struct Shutdowns(Mutex<BTreeMap<u64, Instant>>);
+pub(super) struct Shutdowns(Mutex<BTreeMap<u64, Instant>>);
 
 impl Shutdowns {
     pub(super) fn record(&self, argument: &Value) {
@@ -27,7 +27,7 @@ impl Shutdowns {
         notices.extend(argument.as_u64().map(|node| (node, Instant::now())));
     }
 
-    pub(crate) fn restarting(&self) -> BTreeSet<u64> {
+    fn restarting(&self) -> BTreeSet<u64> {
         self.0.lock().iter().filter(|(_, at)| at.elapsed() < RESTART_TIMEOUT).map(|(node, _)| *node).collect()
     }
 }
@@ -36,8 +36,13 @@ impl Telemetry {
     /// Notifies the other members that this node is about to stop gracefully.
     pub(crate) async fn notify_peers_of_shutdown(&self) {
         if let Some(replication) = self.replication.get() {
-            self.collect_reports::<()>(SECTION, replication.identity.node.0.into(), NOTICE_TIMEOUT).await;
+            self.collect_reports::<()>(SECTION, replication.identity().node.0.into(), NOTICE_TIMEOUT).await;
         }
+    }
+
+    /// Returns the members that have recently shut down gracefully.
+    pub(crate) fn restarting_members(&self) -> BTreeSet<u64> {
+        self.records.shutdowns.restarting()
     }
 }
 

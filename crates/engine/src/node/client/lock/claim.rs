@@ -55,7 +55,7 @@ pub(super) struct Claim {
 
 impl Claim {
     pub(super) fn new(client: Client, name: &[u8], ttl: Duration) -> Claim {
-        let holder = format!("{}-{:016x}", client.connection.node.inner.lifecycle.run_id, random_seed());
+        let holder = format!("{}-{:016x}", client.connection.node.inner.lifecycle.run_id(), random_seed());
         Claim { client, field: [b"lock:", name].concat(), holder, ttl, may_hold: AtomicBool::new(false) }
     }
 
@@ -109,7 +109,7 @@ impl Drop for Claim {
                 (self.client.clone(), self.command(RELEASE), &self.node().inner.tasks);
             // If this fails, the lock expires.
             let release = async move { client.execute(&command).await };
-            tasks.handle.spawn(tasks.stop.clone().run_until_cancelled_owned(release));
+            tasks.spawn_detached(tasks.stop_signal().run_until_cancelled_owned(release));
         }
     }
 }

@@ -51,7 +51,7 @@ impl LogAccess {
     pub(crate) async fn stream_backup(&self) -> Result<BackupStream, Refusal> {
         let replication = match self.apply_acknowledged().await {
             Ok(replication) => {
-                replication.cluster.refresh_old_timestamp().await;
+                self.cluster()?.refresh_old_timestamp().await;
                 replication
             }
             Err(refusal) => {
@@ -63,11 +63,12 @@ impl LogAccess {
                 replication
             }
         };
-        let captured = replication.raft.capture_snapshot().await;
+        let captured = replication.raft().capture_snapshot().await;
         let captured = captured.map_err(|error| unavailable(error.to_string()))?;
         let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
-        let context = replication.context.clone();
-        self.tasks.handle.spawn(async move { encode(captured, sender, &context.memory.abort_backups).await });
+        let context = self.context.clone();
+        self.tasks
+            .spawn_detached(async move { encode(captured, sender, &context.memory.abort_backups).await });
         Ok(BackupStream { chunks, is_complete: false })
     }
 }

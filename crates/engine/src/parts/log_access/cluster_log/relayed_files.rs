@@ -42,9 +42,10 @@ impl LogAccess {
             }
             Entry::Vacant(vacant) => {
                 let file = Arc::new(self.open_backup(vacant.key())?);
-                self.tasks
-                    .handle
-                    .spawn(close_when_idle(Arc::downgrade(&self.relayed_files.0), vacant.key().clone()));
+                self.tasks.spawn_detached(close_when_idle(
+                    Arc::downgrade(&self.relayed_files.0),
+                    vacant.key().clone(),
+                ));
                 vacant.insert(OpenFile { file, is_in_use: true })
             }
         };

@@ -1,4 +1,4 @@
-//! The node's side of the interfaces of [`crate::services`].
+//! The node's side of the service that applies the [declared files](crate::services::declared).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,30 +7,51 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::declared::Configuration;
 
-use super::{Lifecycle, Replication, Stage, Status, Tasks, Telemetry};
-use crate::cluster::Cluster;
+use super::{Common, Lifecycle, Replication, Tasks, Telemetry};
+use crate::apply::shared::SharedState;
 use crate::membership::rules;
 use crate::metrics::Reports;
+use crate::replication::peers::Peers;
+use crate::requests::batcher::Batcher;
 use crate::requests::group::{Failure, Slot};
 use crate::services::declared::{self, DeclaredFiles, Fingerprints, Reconciler};
-use crate::services::{discovery, restore};
 
 /// The cluster to which the declared files are applied.
 #[derive(Clone)]
 pub(crate) struct DeclaredTarget {
-    pub(crate) lifecycle: Arc<Lifecycle>,
-    pub(crate) replication: Arc<Replication>,
-    pub(crate) telemetry: Arc<Telemetry>,
+    shared: Arc<SharedState>,
+    peers: Peers,
+    batcher: Arc<Batcher>,
+    lifecycle: Arc<Lifecycle>,
+    replication: Arc<Replication>,
+    telemetry: Arc<Telemetry>,
 }
 
 impl DeclaredTarget {
+    pub(crate) fn new(
+        common: &Common,
+        batcher: &Arc<Batcher>,
+        lifecycle: &Arc<Lifecycle>,
+        replication: &Arc<Replication>,
+        telemetry: &Arc<Telemetry>,
+    ) -> DeclaredTarget {
+        DeclaredTarget {
+            shared: common.shared.clone(),
+            peers: common.peers.clone(),
+            batcher: batcher.clone(),
+            lifecycle: lifecycle.clone(),
+            replication: replication.clone(),
+            telemetry: telemetry.clone(),
+        }
+    }
+
     /// Applies the declared files before the node serves, and then follows them.
     pub(crate) async fn follow(self, files: DeclaredFiles, tasks: &Tasks) {
         if files.is_empty() {
             return;
         }
-        let (lifecycle, blocking) = (self.lifecycle.clone(), tasks.blocking);
-        let ticker = self.replication.peers.transport().ticker();
+        let (lifecycle, blocking) = (self.lifecycle.clone(), tasks.blocking());
+        let ticker = self.peers.transport().ticker();
         let reconciler = move || Reconciler::new(files.clone(), self.clone(), blocking);
         let mut first = reconciler();
         first.apply_at_start(|why| lifecycle.report_startup(why)).await;
@@ -42,40 +63,22 @@ impl DeclaredTarget {
     }
 }
 
-impl discovery::LocalMember for Status {
-    fn is_ready(&self) -> bool {
-        self.health().is_ok()
-    }
-
-    fn is_blank(&self) -> bool {
-        self.lifecycle.stage() == Stage::Blank
-    }
-
-    fn has_log(&self) -> Option<bool> {
-        self.replication.get().map(|replication| replication.storage.has_log())
-    }
-
-    fn cluster(&self) -> Option<&Cluster> {
-        self.replication.get().map(|replication| &*replication.cluster)
-    }
-}
-
 impl declared::Target for DeclaredTarget {
     fn is_caught_up(&self) -> bool {
         self.lifecycle.has_caught_up()
     }
 
     fn level(&self) -> u32 {
-        self.replication.shared.level()
+        self.shared.level()
     }
 
     fn voters(&self) -> BTreeSet<u64> {
-        rules::voters(&self.replication.raft.members()).into_iter().map(|voter| voter.0).collect()
+        rules::voters(&self.replication.raft().members()).into_iter().map(|voter| voter.0).collect()
     }
 
     async fn configuration(&self) -> Configuration {
-        let level = self.replication.shared.level();
-        self.replication.shared.read_async(|replicated| Configuration::of(&replicated.state, level)).await
+        let level = self.shared.level();
+        self.shared.read_async(|replicated| Configuration::of(&replicated.state, level)).await
     }
 
     async fn fingerprints(&self, timeout: Duration) -> Reports<Fingerprints> {
@@ -83,21 +86,6 @@ impl declared::Target for DeclaredTarget {
     }
 
     async fn write(&self, transaction: Slot) -> Result<Bytes, Failure> {
-        self.replication.batcher.write(vec![transaction].into()).await
-    }
-}
-
-impl restore::StartingNode for Status {
-    fn report(&self, progress: String) {
-        self.lifecycle.report_startup(progress);
-    }
-
-    fn report_failure(&self, why: String) {
-        tracing::error!("{why}");
-        self.lifecycle.set_waiting_for(&why);
-    }
-
-    fn release_memory(&self) {
-        self.context.release_memory();
+        self.batcher.write(vec![transaction].into()).await
     }
 }
