@@ -1,5 +1,7 @@
 //! Compiles Lua as a library that `mlua` links: the sources of `lua-src`, with `lua-5.1.5.patch` and the files in `c/`.
 
+#![expect(clippy::disallowed_methods, reason = "a build script reads files and the environment")]
+
 mod sources;
 
 use std::path::{Path, PathBuf};
@@ -28,6 +30,8 @@ fn main() {
         .warnings(false)
         // A fused multiply-add rounds once instead of twice, so results would differ between CPUs.
         .flag_if_supported("-ffp-contract=off")
+        // `char` is unsigned on arm64 Linux.
+        .flag("-fsigned-char")
         // Indexes near the limits of `int` overflow in `unpack` and `luaH_getnum` (CVE-2025-46817).
         .flag("-fwrapv")
         // In every profile, because tests run millions of Lua instructions.

@@ -29,19 +29,15 @@ static void addreplacement (MatchState *ms, luaL_Buffer *b, const char *s, const
 }
 
 
-/* The arguments of `%c', `%d', `%x' and `%f'. */
+/* The arguments of `%c', `%x' and `%f', converted as on x86-64. */
 
-static int formatchar (lua_State *L, lua_Number n) {
-  return (isv2(L) && !(n > -0x1p31 && n < 0x1p31)) ? 0 : (int)n;
+static int formatchar (lua_Number n) {
+  return (n > -0x1p31 && n < 0x1p31) ? (int)n : 0;
 }
 
-static LUA_INTFRM_T formatsigned (lua_State *L, lua_Number n) {
-  return portableinteger(L, n);
-}
-
-static unsigned LUA_INTFRM_T formatunsigned (lua_State *L, lua_Number n) {
-  if (!isv2(L) || (n >= 0 && n < 0x1p64)) return (unsigned LUA_INTFRM_T)n;
-  return (n > 0) ? 0 : (unsigned LUA_INTFRM_T)portableinteger(L, n);
+static unsigned LUA_INTFRM_T formatunsigned (lua_Number n) {
+  if (n >= 0 && n < 0x1p64) return (unsigned LUA_INTFRM_T)n;
+  return (n > 0) ? 0 : (unsigned LUA_INTFRM_T)portableinteger(n);
 }
 
 static double formatfloat (lua_State *L, lua_Number n) {

@@ -72,12 +72,8 @@ typedef struct Run {
 #define notechange(L,t,key,value)	{ if ((t)->ordered) luaR_changing(L, t, key, value); }
 #define noteindexchange(L,t,i,value)	notechange(L, t, (&(TValue){{.n = cast_num(i)}, LUA_TNUMBER}), value)
 
-/*
-** C leaves these to the CPU or the C library. V2 gives the results of x86-64, and computes powers in portable code.
-*/
+/* In addition to portable.h, V2 computes powers in portable code, and has only one NaN. */
 #define portablepow(L,a,b)	(isv2(L) ? G(L)->run.power(a, b) : pow(a, b))
-#define fitsinteger(n)		((n) >= -0x1p63 && (n) < 0x1p63)
-#define portableinteger(L,n)	(isv2(L) && !fitsinteger(n) ? INT64_MIN : cast(int64_t, (n)))
 #define portablenan(L,n)	(isv2(L) && (n) != (n) ? -__builtin_nan("") : (n))
 
 void luaR_abort (lua_State *L, int reason);

@@ -37,17 +37,27 @@ pub(crate) fn install(lua: &Lua, math: &Table, rng: &Rc<Rand48>) -> Result<()> {
         ("log10", libm::log10),
     ];
     for (name, function) in plain {
-        let run = move |lua: &Lua, args: Arguments| Ok(function(args.number(lua, name, 1)?));
+        let run = move |lua: &Lua, args: Arguments| {
+            let x = args.number(lua, name, 1)?;
+            Ok(portable(function(x), &[x]))
+        };
         math.raw_set(name, lua.create_function(run)?)?;
     }
     let pairs: [(&'static str, Binary); 2] = [("atan2", libm::atan2), ("pow", libm::pow)];
     for (name, function) in pairs {
         let run = move |lua: &Lua, args: Arguments| {
-            Ok(function(args.number(lua, name, 1)?, args.number(lua, name, 2)?))
+            let (x, y) = (args.number(lua, name, 1)?, args.number(lua, name, 2)?);
+            Ok(portable(function(x, y), &[x, y]))
         };
         math.raw_set(name, lua.create_function(run)?)?;
     }
     Ok(())
+}
+
+/// Gives a new NaN the sign that it has on x86-64. On arm64 it is positive.
+fn portable(result: f64, operands: &[f64]) -> f64 {
+    let is_new_nan = result.is_nan() && !operands.iter().any(|operand| operand.is_nan());
+    if is_new_nan { result.copysign(-1.0) } else { result }
 }
 
 fn random(lua: &Lua, rng: &Rand48, args: &Arguments) -> Result<f64> {

@@ -15,6 +15,7 @@ mod growth;
 mod libraries;
 mod limits;
 mod order;
+mod platforms;
 mod reserve;
 mod sandbox;
 
