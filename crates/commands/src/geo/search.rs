@@ -7,7 +7,7 @@ use super::Point;
 use super::area::Area;
 use super::geohash::Cell;
 use super::query::{Form, Order, Query};
-use super::units::{write_distance, write_point};
+use super::units::{DISTANCE_METERS_MAX, write_distance, write_point};
 use crate::context::check_option_level;
 use crate::sorted_sets::bounds::ScoreRange;
 use crate::{Args, Error, Read, Write};
@@ -84,7 +84,8 @@ fn search_or_store(
         return Ok(());
     };
     let scored = found.iter().map(|found| {
-        let score = if query.store_distance { found.distance / query.unit } else { found.score };
+        let meters = if found.distance.is_nan() { DISTANCE_METERS_MAX } else { found.distance };
+        let score = if query.store_distance { meters / query.unit } else { found.score };
         (found.member, score)
     });
     let result = write.checked_sorted_set(scored, size_of_val(&found[..]))?;

@@ -9,6 +9,9 @@ use crate::{Args, Error};
 /// The earth's quadratic mean radius.
 pub(super) const EARTH_RADIUS_METERS: f64 = 6_372_797.560856;
 
+/// The distance between antipodes.
+pub(super) const DISTANCE_METERS_MAX: f64 = std::f64::consts::PI * EARTH_RADIUS_METERS;
+
 /// The length of a unit that an argument names.
 pub(super) fn unit_meters(name: &[u8]) -> Result<f64, Error> {
     [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)]
@@ -34,6 +37,9 @@ pub(super) fn latitude_meters(a: f64, b: f64) -> f64 {
 }
 
 /// Meters between two places, by the haversine formula.
+///
+/// For some antipodes, rounding makes it NaN. Its sign decides the order of results, so it is negative on every CPU, as on
+/// x86-64. Returning [`DISTANCE_METERS_MAX`] instead would need a feature level.
 pub(super) fn distance_meters(a: Point, b: Point) -> f64 {
     let v = libm::sin((radians(b.longitude) - radians(a.longitude)) / 2.0);
     if v == 0.0 {
@@ -42,7 +48,8 @@ pub(super) fn distance_meters(a: Point, b: Point) -> f64 {
     let (from, to) = (radians(a.latitude), radians(b.latitude));
     let u = libm::sin((to - from) / 2.0);
     let haversine = u * u + libm::cos(from) * libm::cos(to) * v * v;
-    2.0 * EARTH_RADIUS_METERS * libm::asin(haversine.sqrt())
+    let meters = 2.0 * EARTH_RADIUS_METERS * libm::asin(haversine.sqrt());
+    if meters.is_nan() { meters.copysign(-1.0) } else { meters }
 }
 
 pub(super) fn radians(degrees: f64) -> f64 {
