@@ -66,8 +66,14 @@ const LOOKUP_WORK: usize = 500;
 /// The bytes that one unit of work copies.
 const BYTES_PER_WORK: usize = 4;
 
+/// jemalloc's page size, which is fixed when it is built. On arm64 Linux, it is the largest that a kernel may have.
+const PAGE_BYTES: usize = match (cfg!(target_arch = "aarch64"), cfg!(target_os = "macos")) {
+    (true, false) => 64 * 1024,
+    (true, true) => 16 * 1024,
+    (false, _) => 4 * 1024,
+};
 /// jemalloc's largest size class that shares pages. Larger allocations own whole pages, and are not moved.
-pub(crate) const MOVED_BYTES_MAX: usize = 14 * 1024;
+pub(crate) const MOVED_BYTES_MAX: usize = PAGE_BYTES * 7 / 2;
 
 /// Data that owns heap allocations. Implementations match and destructure exhaustively, so that a new variant or field
 /// does not compile until it is handled.
