@@ -29,6 +29,10 @@ pub(crate) fn configure_purging() {
     if let Err(error) = release_large_at_once() {
         tracing::warn!(%error, "cannot configure the allocator; large freed values stay resident for some seconds");
     }
+    if cfg!(target_os = "macos") {
+        // jemalloc has no background thread there.
+        return;
+    }
     let started = max_background_threads::write(1).and_then(|()| background_thread::write(true));
     if let Err(error) = started {
         tracing::warn!(%error, "cannot start the allocator's background thread; freed memory is returned to the OS only \

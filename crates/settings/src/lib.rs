@@ -9,6 +9,10 @@
 //!
 //! Invariant: a setting's default and bounds are defined only here. The crate does no I/O and has no state.
 
+// This crate is compiled before those that use the system, so their errors do not bury this one.
+#[cfg(not(any(target_os = "linux", target_os = "android", target_os = "macos")))]
+compile_error!("unsupported operating system: Quorate needs Linux, or macOS for development");
+
 mod address;
 mod choices;
 mod generate;

@@ -19,6 +19,9 @@ use std::{
 
 mod access;
 mod direct;
+#[cfg_attr(not(target_os = "macos"), path = "disk/linux.rs")]
+#[cfg_attr(target_os = "macos", path = "disk/portable.rs")]
+mod platform;
 pub(crate) mod private;
 mod real;
 pub mod sim;

@@ -4,20 +4,19 @@
 //! request and one flush, at about half the CPU time and latency (`docs/decisions/0022`). Devices take whole blocks, so
 //! the partial last block is cached here for the next append. Direct zero-filling avoids a copy into the page cache.
 //!
-//! The caller falls back to buffered I/O at the end of a file, and on file systems without direct I/O.
+//! The caller falls back to buffered I/O at the end of a file, and on platforms and file systems without direct I/O.
 //!
 //! Invariants: the earlier bytes of a block are rewritten unchanged; a write returns only once the device has it.
 
 use std::{
     fs,
     io::{self, IoSlice},
-    os::{
-        fd::AsRawFd,
-        unix::fs::{FileExt, OpenOptionsExt},
-    },
+    os::unix::fs::FileExt,
 };
 
 use parking_lot::Mutex;
+
+use super::platform;
 
 /// The alignment of direct I/O. No device in use needs more.
 const BLOCK_BYTES: usize = 4096;
@@ -75,18 +74,10 @@ impl DirectIo {
     }
 }
 
-/// Reopens the file with `O_DIRECT`, through its descriptor because it may have been renamed.
-fn open(file: &fs::File, extra_flags: i32) -> io::Result<fs::File> {
-    fs::OpenOptions::new()
-        .write(true)
-        .custom_flags(libc::O_DIRECT | extra_flags)
-        .open(format!("/proc/self/fd/{}", file.as_raw_fd()))
-}
-
 /// Writes whole blocks of zeros from `offset`. Returns the bytes written, which is 0 without direct I/O.
 pub(super) fn write_zeros(file: &fs::File, offset: u64, bytes: u64) -> io::Result<u64> {
     let bytes = bytes - bytes % BLOCK_BYTES as u64;
-    let Ok(direct) = open(file, 0) else { return Ok(0) };
+    let Ok(direct) = platform::reopen_direct(file) else { return Ok(0) };
     let zeros = vec![0; CHUNK_BYTES + BLOCK_BYTES];
     let start = zeros.as_ptr().align_offset(BLOCK_BYTES).min(BLOCK_BYTES);
     let mut written = 0;
@@ -104,8 +95,7 @@ pub(super) fn write_zeros(file: &fs::File, offset: u64, bytes: u64) -> io::Resul
 
 impl Appender {
     fn open(file: &fs::File) -> io::Result<Appender> {
-        // rustix defines `OFlags::DSYNC` as `O_SYNC`, which also waits for a journal commit of the modification time.
-        let direct = open(file, libc::O_DSYNC)?;
+        let direct = platform::reopen_direct_durable(file)?;
         let file_bytes = direct.metadata()?.len();
         Ok(Appender {
             file: direct,
@@ -159,7 +149,7 @@ impl Appender {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

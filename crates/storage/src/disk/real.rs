@@ -10,15 +10,14 @@ use std::{
     sync::Arc,
 };
 
-use rustix::fs::IFlags;
-
 use super::{
     Disk, File, LockGuard,
     direct::{CHUNK_BYTES, DirectIo, write_zeros},
+    platform,
     private::{self, DIRECTORY_MODE},
 };
 
-/// Slices that one `pwritev` call takes at most (Linux' `IOV_MAX`).
+/// Slices that one `pwritev` call takes at most (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;
 
 /// A data directory on a real file system.
@@ -265,18 +264,8 @@ impl File for RealFile {
     }
 
     fn zero_fill(&self, offset: u64, bytes: u64) -> io::Result<()> {
-        if offset == 0 {
-            // Disable copy-on-write (btrfs), so that overwrites need no new space and no metadata update. Other file
-            // systems lack the flag.
-            let flags = rustix::fs::ioctl_getflags(&self.file).map(|flags| flags | IFlags::NOCOW);
-            let _ = flags.and_then(|flags| rustix::fs::ioctl_setflags(&self.file, flags));
-        }
         // Allocate first, to fail before writing anything if space is missing.
-        match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), offset, bytes) {
-            Ok(())
-            | Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS | rustix::io::Errno::INVAL) => {}
-            Err(error) => return Err(error.into()),
-        }
+        platform::preallocate(&self.file, offset, bytes)?;
         // Unwritten extents cost a journal commit per fsync, so write the zeros as well.
         let mut written = write_zeros(&self.file, offset, bytes)?;
         let zeros = vec![0; if written < bytes { CHUNK_BYTES } else { 0 }];
@@ -287,5 +276,20 @@ impl File for RealFile {
             written += piece.len() as u64;
         }
         Ok(())
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    /// `/dev/null` has no direct I/O, accepts every write, and rejects fsync.
+    #[test]
+    fn an_append_without_direct_io_depends_on_its_fsync() {
+        let file = RealFile::from(fs::OpenOptions::new().write(true).open("/dev/null").unwrap());
+        let slices = [IoSlice::new(b"entry")];
+        assert!(!file.direct.append(&file.file, 0, &slices).unwrap());
+        file.write_at(0, &slices).unwrap();
+        assert_eq!(file.append_durably(0, &slices).unwrap_err().kind(), io::ErrorKind::InvalidInput);
     }
 }
