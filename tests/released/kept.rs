@@ -25,6 +25,7 @@ fn path_of(file: &str) -> PathBuf {
 /// Compares `written` with a binary fixture in the crate's directory, and returns the fixture.
 pub(crate) fn check_file(file: &str, written: &[u8]) -> Vec<u8> {
     let path = path_of(file);
+    #[allow(clippy::disallowed_methods, reason = "tests of the deterministic crates include this file too")]
     if !path.exists() && std::env::var_os("QUORATE_WRITE_FIXTURES").is_some() {
         fs::create_dir_all(path.parent().expect("a folder")).expect("the folder of fixtures");
         fs::write(&path, written).expect("a writable fixture");

@@ -282,6 +282,14 @@ fn the_state_machine_and_recovery_need_no_async_runtime() {
     assert_none("dependencies on an async runtime", &found);
 }
 
+#[test]
+fn the_crates_that_apply_entries_have_the_determinism_lints() {
+    let lints = read("crates/keyspace/clippy.toml");
+    for krate in ["resp", "lua", "script", "commands", "machine"] {
+        assert_eq!(read(&format!("crates/{krate}/clippy.toml")), lints, "{krate}");
+    }
+}
+
 /// The protocol takes the time and its inputs as arguments. Only its tests may read a clock.
 #[test]
 fn the_raft_protocol_does_no_io() {

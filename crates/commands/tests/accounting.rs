@@ -3,6 +3,8 @@
 //! `used_memory`, `MEMORY USAGE` and the memory limit use an estimate from content and encoding alone, so that it is
 //! the same on every node. It must be within 10 % of the real allocation.
 
+#![expect(clippy::disallowed_methods, reason = "environment variables configure these tests")]
+
 use quorate_conformance::measured::Measured;
 
 use self::allocator::held_bytes;

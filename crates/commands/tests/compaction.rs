@@ -2,6 +2,8 @@
 //!
 //! Each measurement has a jemalloc arena of its own, so that other threads do not affect it.
 
+#![expect(clippy::disallowed_methods, reason = "environment variables configure these tests")]
+
 use std::io::Write as _;
 
 use quorate_conformance::measured::Measured;

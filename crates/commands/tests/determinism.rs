@@ -6,6 +6,8 @@
 //!
 //! `QUORATE_SEED` repeats one log, and `QUORATE_LOGS` sets their number.
 
+#![expect(clippy::disallowed_methods, reason = "environment variables configure these tests")]
+
 use quorate_commands::{
     AclDenied, Args, CallOutcome, Command, EventClasses, Events, LocalNode, LogLevel, PubsubEvent, Route,
     Settings, State, User, WriteContext, resolve, write,

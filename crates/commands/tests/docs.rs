@@ -1,6 +1,8 @@
 //! Checks the documentation of commands, settings and feature levels against their tables. `QUORATE_BLESS=1`
 //! regenerates it.
 
+#![expect(clippy::disallowed_methods, reason = "environment variables configure these tests")]
+
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};

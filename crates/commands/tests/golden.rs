@@ -4,6 +4,8 @@
 //! `QUORATE_REDIS=127.0.0.1:6379` replays against that Redis instead, and flushes it. `QUORATE_BLESS=1` writes the
 //! replies into the scripts; connection scripts take Redis' replies.
 
+#![expect(clippy::disallowed_methods, reason = "environment variables configure these tests")]
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -3,6 +3,8 @@
 //! Payloads of all types are corrupted and given a valid checksum. If one is accepted, random commands run on it and
 //! the state goes through a snapshot. `QUORATE_SEED` repeats one run, and `QUORATE_RUNS` sets their number.
 
+#![expect(clippy::disallowed_methods, reason = "environment variables configure these tests")]
+
 use quorate_commands::{Args, EventClasses, Events, State, WriteContext, rdb, resolve, write};
 use quorate_conformance::random::{Draw, FAMILIES, Generator, Known, seeded, values};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};

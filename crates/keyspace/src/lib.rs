@@ -30,6 +30,8 @@ mod hash;
 mod ids;
 mod item;
 mod keyspace;
+#[cfg(all(test, clippy))]
+mod lints;
 mod list;
 mod listpack;
 mod local_marks;

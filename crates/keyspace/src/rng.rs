@@ -95,7 +95,8 @@ mod tests {
             pairs[rng.index(10) * 10 + rng.index(10)] += 1;
         }
         let expected = 1000.0;
-        let chi_square: f64 = pairs.iter().map(|&n| (f64::from(n) - expected).powi(2) / expected).sum();
+        let chi_square: f64 =
+            pairs.iter().map(|&n| f64::from(n) - expected).map(|off| off * off / expected).sum();
         // 99 degrees of freedom: exceeded by chance once in 10^5.
         assert!(chi_square < 168.0, "{chi_square} {pairs:?}");
     }

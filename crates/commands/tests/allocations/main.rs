@@ -4,6 +4,8 @@
 //! [`Shape`]: directly, through `EVAL`, and under a journal. `QUORATE_SEED` selects other requests, and `QUORATE_LONG`
 //! ten times as many.
 
+#![expect(clippy::disallowed_methods, reason = "environment variables configure these tests")]
+
 #[path = "../support/allocator.rs"]
 mod allocator;
 mod shapes;

@@ -2,6 +2,8 @@
 //!
 //! `QUORATE_SEED` repeats one random history, `QUORATE_LONG=1` runs more of them.
 
+#![expect(clippy::disallowed_methods, reason = "environment variables configure these tests")]
+
 use quorate_commands::{
     Args, BlockContext, EventClasses, Events, Flag, Group, MemoryCeiling, PendingDelivery, PubsubEvent,
     State, Ticket, WriteContext, all_commands, resolve, write_or_block,

@@ -23,7 +23,8 @@ fn assert_uniform(picks: &[String], what: &str) {
         *counts.entry(pick).or_default() += 1;
     }
     let expected = picks.len() as f64 / 10.0;
-    let chi_square: f64 = counts.values().map(|count| (*count as f64 - expected).powi(2) / expected).sum();
+    let chi_square: f64 =
+        counts.values().map(|count| *count as f64 - expected).map(|off| off * off / expected).sum();
     assert_eq!(counts.len(), 10, "{what}");
     assert!(chi_square < 40.0, "{what}: {chi_square} {counts:?}");
 }

@@ -4,7 +4,7 @@
 //! Compiled functions hold no state between calls.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use mlua::chunk::ChunkMode;
@@ -46,7 +46,7 @@ pub(crate) struct Machine {
     pub(crate) lua: Lua,
     pub(crate) shared: Rc<Shared>,
     pub(crate) sandbox: Sandbox,
-    functions: HashMap<String, Function>,
+    functions: BTreeMap<String, Function>,
     code_bytes: usize,
     /// Bytes in use after the last collection.
     clean_bytes: usize,
@@ -76,7 +76,7 @@ impl Machine {
         let sandbox =
             sandbox::build(&lua, &shared).expect("the prelude is tested, and memory is not limited yet");
         let mut machine =
-            Machine { lua, shared, sandbox, functions: HashMap::new(), code_bytes: 0, clean_bytes: 0 };
+            Machine { lua, shared, sandbox, functions: BTreeMap::new(), code_bytes: 0, clean_bytes: 0 };
         machine.collect();
         machine
     }

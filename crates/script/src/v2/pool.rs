@@ -5,7 +5,7 @@
 //!
 //! Invariant: all machines give the same results, so nothing here can affect a script.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -46,7 +46,7 @@ pub(super) struct Pool {
     machines: BTreeMap<u64, Member>,
     created: u64,
     /// By [`Kind`] and SHA-1: the machine, and the chunk's number in it.
-    places: [HashMap<Box<str>, (u64, usize)>; 2],
+    places: [BTreeMap<Box<str>, (u64, usize)>; 2],
     bytes: usize,
     /// [`Limits::free_bytes`](crate::Limits::free_bytes) of the last call.
     pub(super) free_bytes: usize,
@@ -134,7 +134,7 @@ impl Pool {
     fn is_too_large(&self) -> bool {
         let sharers = if self.owner == Owner::Thread { THREADS.load(Relaxed) } else { 1 };
         self.bytes > (self.free_bytes / FREE_BYTES_DIVISOR / sharers).clamp(BYTES_MIN, BYTES_MAX)
-            || self.places.iter().map(HashMap::len).sum::<usize>() > CHUNKS_MAX
+            || self.places.iter().map(BTreeMap::len).sum::<usize>() > CHUNKS_MAX
     }
 
     fn remove(&mut self, id: u64) {

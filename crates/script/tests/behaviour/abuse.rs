@@ -4,6 +4,11 @@
 //! machine. `QUORATE_LONG=1` runs many more; `QUORATE_SEED=N` runs and prints one. If the process crashes, the seed is
 //! in `abuse.seed` in `CARGO_TARGET_TMPDIR`.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the test takes its seed from the environment, and has a timeout"
+)]
+
 use std::fmt::Write as _;
 use std::panic;
 use std::sync::atomic::{AtomicBool, Ordering};

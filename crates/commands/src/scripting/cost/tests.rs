@@ -1,3 +1,5 @@
+#![expect(clippy::disallowed_methods, reason = "environment variables configure these tests")]
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
