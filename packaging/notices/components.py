@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import subprocess
 from dataclasses import dataclass, field
@@ -10,6 +11,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 ROOT = Path(__file__).resolve().parents[2]
+RUSTC = os.environ.get("RUSTC", "rustc")
 BINARY_CRATE = "quorate-cli"
 RUST_NOTICES = "RUST-STANDARD-LIBRARY.html"
 LICENCE_FILE = re.compile(r"((un)?licen[cs]e|copying|copyright|notices?|authors)([-._].*)?", re.IGNORECASE)
@@ -188,7 +190,7 @@ def c_libraries(crates: list[Component]) -> list[Component]:
 
 def rust_notices() -> Path | None:
     """The Rust project's notices for its standard library. The toolchains of some distributions lack them."""
-    path = Path(run("rustc", "--print=sysroot").strip(), "share/doc/rust/COPYRIGHT-library.html")
+    path = Path(run(RUSTC, "--print=sysroot").strip(), "share/doc/rust/COPYRIGHT-library.html")
     return path if path.is_file() else None
 
 
@@ -205,9 +207,9 @@ def standard_library(version: str) -> Component:
 
 
 def find() -> list[Component]:
-    """All components, for this machine's target. The binary's crate is first."""
-    rustc = dict(re.findall(r"^(\w+): (.*)", run("rustc", "-vV"), re.MULTILINE))
-    binary, *crates = find_crates(rustc["host"])
+    """All components, for Cargo's target. The binary's crate is first."""
+    rustc = dict(re.findall(r"^(\w+): (.*)", run(RUSTC, "-vV"), re.MULTILINE))
+    binary, *crates = find_crates(os.environ.get("CARGO_BUILD_TARGET", rustc["host"]))
     std = standard_library(rustc["release"])
     binary.dependencies.add(std.purl)
     return [binary, std, *c_libraries([binary, *crates]), *sorted(crates, key=lambda crate: crate.purl)]
