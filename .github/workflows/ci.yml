@@ -1,4 +1,4 @@
-# Calls .ci/run for each change, and .ci/release every night.
+# Calls .ci/run for each change, and .ci/release every night. The jobs for other platforms are steps of the latter.
 # This workflow has been checked with actionlint, but has never run.
 name: CI
 
@@ -50,3 +50,31 @@ jobs:
         with:
           path: .ci/record.json
           key: record-${{ github.run_id }}
+
+  arm64:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: |
+          git config --system --add safe.directory "$PWD"
+          rustup target add aarch64-unknown-linux-gnu
+          cargo build --locked
+      - run: QUORATE=target/debug/quorate tests/platforms/arm64
+
+  macos:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup target add aarch64-apple-darwin
+      - run: tests/platforms/macos
