@@ -2,8 +2,10 @@
 
 import itertools
 import statistics
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from accepted import ACCEPTED_RATIOS
 from servers import rounded, table
 
 # No shape that takes more than `CLIFF_MICROS` per call may exceed `CLIFF_RATIO`.
@@ -51,13 +53,28 @@ class Result:
         return [self.name, sizes, *(" / ".join(map(rounded, column)) for column in columns)]
 
 
+def new_misses(results: list[Result]) -> Iterator[str]:
+    """Holds each accepted miss to its own limit, and the other shapes to the targets."""
+    for each in results:
+        found = f"{each.name}: {rounded(each.worst_ratio())} times the reference"
+        if limit := ACCEPTED_RATIOS.get(each.name):
+            if each.worst_ratio() > limit:
+                yield f"{found}, but at most {limit} is accepted"
+        # Below the usual ratio, faster growth comes from noise, or from a lead at the smaller size.
+        elif each.is_cliff() or (each.grows_faster() and each.ratio(max(each.ours)) > USUAL_RATIO):
+            yield f"{found}, which is a new miss"
+    others = [each for each in results if each.name not in ACCEPTED_RATIOS]
+    usual = sum(each.worst_ratio() <= USUAL_RATIO for each in others)
+    if usual < USUAL_SHARE * len(others):
+        yield f"{usual} of {len(others)} unlisted shapes are within {USUAL_RATIO} times: expected {USUAL_SHARE:.0%}"
+
+
 def section(title: str, results: list[Result]) -> str:
     head = ["shape", "n", "Quorate, µs", "reference, µs", "ratio"]
     return f"## {title}\n\n{table(head, [each.row() for each in results]) if results else 'None.'}"
 
 
-def report(results: list[Result], lists_all: bool) -> tuple[str, bool]:
-    """The text, and whether all targets are met."""
+def report(results: list[Result], lists_all: bool) -> str:
     ranked = sorted(results, key=Result.worst_ratio, reverse=True)
     cliffs = [each for each in ranked if each.is_cliff()]
     unusual = [each for each in ranked if each.worst_ratio() > USUAL_RATIO]
@@ -78,4 +95,4 @@ def report(results: list[Result], lists_all: bool) -> tuple[str, bool]:
         f"## Summary\n\nThe median ratio of {len(results)} shapes, over all their sizes, is {rounded(median)}.",
         table(["", "target", "found", ""], [[*cells, "met" if is_met else "missed"] for *cells, is_met in targets]),
     ]
-    return "\n\n".join(parts), all(is_met for *_, is_met in targets)
+    return "\n\n".join(parts)

@@ -9,7 +9,7 @@ Calls are pipelined, 1,000 at a time. A result is the least of three samples of 
 the reference. Shapes that miss a target get three more samples at the end. The node's time excludes the thread that
 fills new log segments with zeros, which is reported separately. Redis never rewrites its file.
 
-It exits with 1 if a shape is missing or fails, or if a target is missed.
+It exits with 1 if a shape is missing or fails, or on a missed target that accepted.py does not list.
 """
 
 import argparse
@@ -24,8 +24,9 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path += [str(ROOT / name) for name in ("benches", "tests")]
 import data_scenes
 import server_scenes
+from accepted import ACCEPTED_RATIOS
 from harness import ErrorReply, Failed, call, until
-from results import Result, report
+from results import Result, new_misses, report
 from runner import Runner
 from servers import Testbed, rounded
 from shapes import Scene, Shape, commands_in
@@ -140,7 +141,7 @@ def select(titles: set[str]) -> Selection:
     return [(scene, shapes) for scene, shapes in selection if shapes]
 
 
-def measure(contenders: Contenders, selection: Selection, lists_all: bool, allows_misses: bool) -> list[str]:
+def measure(contenders: Contenders, selection: Selection, lists_all: bool) -> list[str]:
     """Prints the report, and returns the failures."""
     results: dict[str, Result] = {}
     problems = run(contenders, selection, results)
@@ -148,13 +149,13 @@ def measure(contenders: Contenders, selection: Selection, lists_all: bool, allow
     if not results:
         return problems
     problems += run(contenders, select({name for name, result in results.items() if result.is_outlier()}), results)
-    text, is_met = report(list(results.values()), lists_all)
+    text = report(list(results.values()), lists_all)
     clock = contenders.get("Quorate").clock
     per_kilobyte = rounded(clock.excluded_seconds() * 1e9 / clock.excluded_bytes())
     print(f"{text}\n\nNot included: {per_kilobyte} µs per kB of new log segments, to fill them with zeros.\n")
     for name, reason in server_scenes.UNMEASURED.items():
         print(f"Not measured: {name.upper()} {reason}.")
-    return problems if is_met or allows_misses else [*problems, "a target is missed"]
+    return [*problems, *new_misses(list(results.values()))]
 
 
 def main() -> None:
@@ -163,7 +164,6 @@ def main() -> None:
     parser.add_argument("--only", default="", metavar="REGEX", help="list the shapes whose `scene: calls` matches")
     parser.add_argument("--all", action="store_true", help="list every shape, not only those that miss a target")
     parser.add_argument("--check", action="store_true", help="only verify that every command has a working shape")
-    parser.add_argument("--allow-misses", action="store_true", help="report a missed target, but exit with 0")
     parser.add_argument("--port", type=int, default=19001, help="the first of 20 ports")
     options = parser.parse_args()
     titles = {title(scene, shape) for scene in SCENES for shape in scene.shapes}
@@ -175,10 +175,11 @@ def main() -> None:
     with Testbed() as testbed:
         contenders = Contenders(testbed, options.quorate, options.port)
         problems = coverage_problems(contenders.get("Quorate"))
+        problems += [f"{name} is an accepted miss, but not a shape" for name in ACCEPTED_RATIOS.keys() - titles]
         if options.check:
             problems += run(contenders, selection, None)
         else:
-            problems += measure(contenders, selection, options.all or bool(options.only), options.allow_misses)
+            problems += measure(contenders, selection, options.all or bool(options.only))
     if problems:
         sys.exit("\n".join(dict.fromkeys(problems)))
     if options.check:
