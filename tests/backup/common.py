@@ -1,4 +1,4 @@
-"""The CLI and the background workload of both parts of the suite."""
+"""The CLI and the background workload of all parts of the suite."""
 
 import json
 import signal
