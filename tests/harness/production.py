@@ -117,7 +117,7 @@ class ProductionNode(Node):
 
 
 class ProductionCluster(Cluster):
-    """A ready cluster in the profile, with further settings, each NAME=VALUE.
+    """A ready cluster in the profile, with further settings, each NAME=VALUE, in which `{host}` is the node's host.
 
     Node N is the host 127.0.0.N for its peers and the admin API. Clients find it on 127.0.0.1, at `base_port` + N - 1.
     """
@@ -141,7 +141,7 @@ class ProductionCluster(Cluster):
                 *(f"resp-bind={resp}", f"announce-resp={resp}", f"tls-port={port + size}"),
                 *(f"sentinel-bind={sentinel}", f"announce-sentinel={sentinel}"),
                 *(f"admin-bind={host}:{base_port + ADMIN_OFFSET}", f"peer-bind={host}:{base_port + PEER_OFFSET}"),
-                *settings,
+                *(setting.replace("{host}", host) for setting in settings),
             )
         self.nodes = [ProductionNode(servers, self.deployment, each) for each in self.deployment.installations]
         self.wait_until_ready()
