@@ -9,6 +9,12 @@ from sources import RECORD, Sources, tolerated
 PASSED, FAILED, NOT_RUN, INCOMPLETE = "passed", "failed", "not run", "incomplete"
 # The states of a check that has no result for the current sources.
 MISSING, OUTDATED = "missing", "outdated"
+# The states of a pass that proves less: of a benchmark without a limit, and after a failure whose cause is unknown.
+MEASURED, FLAKY = "measured", "flaky"
+
+BENCHMARK = "benchmark: "
+# The benchmarks that fail if they are too slow.
+LIMITED = {BENCHMARK + name for name in ("each command", "Lua idioms", "HSTS during a snapshot")}
 
 
 @dataclasses.dataclass
@@ -30,8 +36,13 @@ class Entry:
     hash: str = ""
     # The hash without the files that `[kept]` in sources.toml allows to change.
     core_hash: str = ""
-    # Earlier failures with the same hash, so that repeating a check does not hide that it is flaky.
+    # Earlier failures with the same hash, so that repeating a check does not hide that it is flaky. A
+    # maintainer fills in the `cause` of a failure that needs no fix.
     failures: list[dict[str, object]] = dataclasses.field(default_factory=list)
+
+    @property
+    def is_flaky(self) -> bool:
+        return self.result == PASSED and not all(failure.get("cause") for failure in self.failures)
 
 
 class Record:
@@ -47,10 +58,16 @@ class Record:
         self.entries = {name: Entry(**entry) for name, entry in stored.items()}
 
     def state(self, name: str) -> str:
-        """The check's result for the current sources, its kept result, or MISSING or OUTDATED."""
+        """The state of the check's current or kept result, or MISSING or OUTDATED."""
         if name not in self.entries:
             return MISSING
-        return self.entries[name].result if self.is_exact(name) or self.is_kept(name) else OUTDATED
+        if not self.is_exact(name) and not self.is_kept(name):
+            return OUTDATED
+        entry = self.entries[name]
+        if entry.is_flaky:
+            return FLAKY
+        is_unlimited = name.startswith(BENCHMARK) and name not in LIMITED
+        return MEASURED if entry.result == PASSED and is_unlimited else entry.result
 
     def is_exact(self, name: str) -> bool:
         """Whether the check has a result for exactly the current sources."""
@@ -60,13 +77,14 @@ class Record:
         """Whether a result for earlier sources still counts. Only a pass does, since any change may fix a failure."""
         if name not in self.entries or self.is_exact(name):
             return False
-        return self.entries[name].result == PASSED and self.entries[name].core_hash == self.core_hashes[name]
+        entry = self.entries[name]
+        return entry.result == PASSED and not entry.is_flaky and entry.core_hash == self.core_hashes[name]
 
     def add(self, name: str, entry: Entry) -> None:
         """Replaces a check's result, and writes the file atomically."""
         if self.is_exact(name):
             last = self.entries[name]
-            failure = {"date": last.date, "command": last.command, "summary": last.summary}
+            failure = {"cause": "", "date": last.date, "command": last.command, "summary": last.summary}
             entry.failures = last.failures + ([failure] if last.result == FAILED else [])
         entry.hash, entry.core_hash = self.hashes[name], self.core_hashes[name]
         self.entries[name] = entry

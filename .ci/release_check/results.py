@@ -17,7 +17,7 @@ import re
 from collections.abc import Iterator
 
 from plan import ROOT, Plan
-from record import MISSING, OUTDATED, PASSED, Entry, Record
+from record import FLAKY, MEASURED, MISSING, OUTDATED, PASSED, Entry, Record
 from sources import GENERATED, PAGE, README
 
 TEMPLATE = pathlib.Path(__file__).with_name("results.template.md")
@@ -35,6 +35,9 @@ HEADLINES = {
 }
 # The page lists a command whose cost grows faster than in Redis only if it ends above this ratio.
 GROWN_RATIO_MIN = 3
+
+# Each step "an hour of faults" is one half of that hour.
+HALF_HOUR_SECONDS = 1800
 
 STALE = (MISSING, OUTDATED)
 NO_RESULT = "no current result"
@@ -75,7 +78,7 @@ class Results:
     def has_passed(self, name: str) -> bool:
         if name not in self.states:
             raise SystemExit(f"{TEMPLATE.name} cites '{name}': expected a step of .ci/run --list")
-        return self.states[name] == PASSED
+        return self.states[name] in (PASSED, MEASURED, FLAKY)
 
     def passed(self, name: str) -> Entry:
         if not self.has_passed(name):
@@ -169,8 +172,8 @@ class Results:
         hours = self.group("an hour of faults")
         faults = sum(int(self.find(name, r"^ok: (\d+) faults")[0]) for name in hours)
         return (
-            f"No write was lost in {crashes:,} leader crashes, nor in {len(hours)} hours with {faults:,} injected "
-            "faults under a light load. The hour with `acknowledge = memory` never crashed all nodes at once."
+            f"No write was lost in {crashes:,} leader crashes, nor in {len(hours) / 2:g} hours with {faults:,} injected "
+            "faults, half of that time at full load. The hour with `acknowledge = memory` never crashed all nodes at once."
         )
 
     def seeds(self) -> str:
@@ -198,14 +201,17 @@ class Results:
     def hours(self) -> str:
         names = self.group("an hour of faults")
         rows = [
-            "| level | faults | operations | per second | rejected | outcome unknown |",
-            "|---|---:|---:|---:|---:|---:|",
+            "| level | load | faults | operations in the history | pipelined requests | all, per second |",
+            "|---|---|---:|---:|---:|---:|",
         ]
         for name in names:
             self.find(name, r"^no anomaly$")
-            total, _, rejected, unknown = map(int, re.findall(r"\d+", self.find(name, r"^\d+ operations: .*")[0]))
-            figures = (int(self.find(name, r"^ok: (\d+) faults")[0]), total, round(total / 3600), rejected, unknown)
-            rows.append(f"| `{name.split()[-1]}` | {' | '.join(f'{figure:,}' for figure in figures)} |")
+            ((level, load),) = re.findall(r"level (\w+), (\w+) load", name)
+            faults = int(self.find(name, r"^ok: (\d+) faults")[0])
+            recorded = int(self.find(name, r"^(\d+) operations: ")[0])
+            pipelined = int(self.find(name, r"^(\d+) pipelined requests")[0]) if load == "full" else 0
+            figures = (faults, recorded, pipelined, (recorded + pipelined) // HALF_HOUR_SECONDS)
+            rows.append(f"| `{level}` | {load} | {' | '.join(f'{figure:,}' for figure in figures)} |")
         methods = "; ".join(map(self.method, names))
         return "\n\n".join(["The checkers found no anomaly.", "\n".join(rows), f"Method: {methods}."])
 
@@ -236,10 +242,11 @@ class Results:
         """The checks that did not pass at their first attempt."""
         names = collections.defaultdict(list)
         for name, state in self.states.items():
-            if state != PASSED:
+            if state not in (PASSED, MEASURED):
                 names[NO_RESULT if state in STALE else state].append(f"“{name}”")
             elif failures := self.entries[name].failures:
-                names["passed only when repeated"].append(f"“{name}”, at attempt {len(failures) + 1}")
+                causes = ", ".join(dict.fromkeys(str(failure["cause"]) for failure in failures))
+                names["passed only when repeated"].append(f"“{name}”, at attempt {len(failures) + 1} ({causes})")
         lines = [f"- **{state.capitalize()}:** {'; '.join(checks)}" for state, checks in names.items()]
         return "\n".join(lines) or "Every check passed at its first attempt."
 

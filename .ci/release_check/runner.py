@@ -15,15 +15,15 @@ import threading
 import time
 
 from plan import ROOT, Plan, Step, relative
-from record import FAILED, INCOMPLETE, NOT_RUN, PASSED, Entry, Record
+from record import BENCHMARK, FAILED, INCOMPLETE, NOT_RUN, PASSED, Entry, Record
 from sources import Sources, rule, selector
 
 LOGS = ROOT / "target/release-check"
 # As in `.ci/steps`.
 PARALLEL_MAX = 4
 SUMMARY_LINES_MAX = 25
-# The results page quotes the output of these steps.
-BENCHMARK, BENCHMARK_LINES_MAX = "benchmark: ", 400
+# The results page quotes the output of benchmarks.
+BENCHMARK_LINES_MAX = 400
 SUMMARY_LINE_CHARS_MAX = 400
 # A variable such as QUORATE_SEED would make a step test less, or something else, than its command says.
 REMOVED_VARIABLES = re.compile(r"QUORATE(?!_CACHE$)|CHAOS_|SITES_|CARGO_(PROFILE|TARGET)_|RUSTFLAGS$|RELEASED$|TAGS$")

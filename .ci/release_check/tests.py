@@ -14,6 +14,7 @@ import unittest
 
 from manifests import linked_crates, manifest, parser_crate
 from plan import ROOT, Plan
+from record import LIMITED
 from results import readme_with_summary
 from sources import PAGE, README, RECORD, RULES, compile_patterns, rule, selector, tolerated
 
@@ -159,8 +160,26 @@ class Release(Repository):
         self.release(1, ["format", "build", "suite", "retry", "faults"])
         self.release(1, [])
         self.write({"target/retry.sh": ""})
-        self.assertIn("earlier failures on these sources: 3", self.release(0, ["build", "suite", "retry"], "--again"))
+        self.assertIn("earlier failures on these sources: 3", self.release(1, ["build", "suite", "retry"], "--again"))
         self.assertEqual(self.record()["suite"]["failures"][0]["summary"][-1], "failed with status 3")
+
+    def test_a_repeated_step_passes_only_with_a_cause_or_a_fix(self) -> None:
+        self.commit({TEMPLATE: with_summary("{{ exceptions }}"), "target/faults.sh": "exit 1"})
+        self.release(1, ALL)
+        self.write({"target/faults.sh": ""})
+        self.assertRegex(self.release(1, ["build", "faults"], "--again"), r"flaky +faults")
+        self.release(1, [], "--again")
+        flaky = json.dumps(self.record())
+        self.write({RECORD: flaky.replace('"cause": ""', '"cause": "a full disk"')})
+        self.release(0, [])
+        self.assertIn("“faults”, at attempt 2 (a full disk)", (self.root / PAGE).read_text())
+        self.commit({RECORD: flaky, "crates/engine/src/lib.rs": "a fix"})
+        self.release(0, ALL)
+
+    def test_a_benchmark_without_a_limit_is_only_measured(self) -> None:
+        self.assertLessEqual(LIMITED, Plan().checks.keys())
+        self.commit({".ci/run": HEAD + f"check 'benchmark: new' 60 ./fake new\ncheck '{min(LIMITED)}' 60 true"})
+        self.assertIn("1 measured, 1 passed", self.release(0, ["new"]))
 
     def test_no_step_runs_without_its_preparation(self) -> None:
         self.commit({".ci/run": HEAD + STEPS.replace("require build", "check build")})
@@ -313,7 +332,7 @@ class Pages(Repository):
         self.write({"target/suite.sh": "exit 1", "target/faults.sh": "exit 1"})
         self.commit({TEMPLATE: with_summary("{{ exceptions }}")})
         self.release(1, ["format", "build", "suite", "retry", "faults"])
-        listed = "- **Passed only when repeated:** “suite”, at attempt 2\n- **Failed:** “faults”"
+        listed = "- **Flaky:** “suite”\n- **Failed:** “faults”"
         self.assertEqual(self.pages()[0], with_summary(listed))
 
     def test_the_readme_needs_each_marked_part_of_the_page(self) -> None:
@@ -358,7 +377,9 @@ class RealSteps(Repository):
         self.assertNotIn("{{", (self.root / PAGE).read_text())
         names = re.findall(r"^missing +(.*) \(", output, re.MULTILINE)
         self.assertEqual(names[0], "format")
-        self.assertLess(names.index("simulation: seeds 18001 to 20000"), names.index("an hour of faults: level disk"))
+        self.assertLess(
+            names.index("simulation: seeds 18001 to 20000"), names.index("an hour of faults: level disk, light load")
+        )
         parsers = (ROOT / "fuzz/fuzz_targets/parser.rs").read_text().count("::fuzzing::")
         self.assertEqual(sum(name.startswith("guided fuzzing: ") for name in names), parsers)
 
