@@ -10,8 +10,10 @@ use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, Outcome, Running, wait_until};
 use serde_json::json;
 
+use crate::archiver::{archive_dir, finding, start_archiving, wait_archived};
 use crate::{
-    get, path_text, prepare_cluster, reported, run, run_restore, set, snapshot_all, start_cluster, wait_for,
+    get, other_nodes, path_text, prepare_cluster, reported, run, run_restore, set, snapshot_all,
+    start_cluster, start_nodes, wait_for,
 };
 
 const WAITS_FOR_ENTRY: &str = "will not vote for a node that lacks it";
@@ -167,6 +169,47 @@ fn a_sole_survivor_is_recovered_with_its_last_write_and_left_unchanged() {
         assert_eq!(recover(&cluster, survivor, &file, &[]).code, 2, "the file exists");
         assert_eq!(get(&restored(&file), 0, "last").as_deref(), Some("1"), "{engine}");
     }
+}
+
+#[test]
+fn the_last_entry_ranks_acknowledged_writes_above_a_deposed_leaders_longer_log() {
+    let mut cluster = start_archiving(3, &["--batches-in-flight-max", "200", "--batch-requests-max", "1"]);
+    let deposed = cluster.leader();
+    let others = other_nodes(deposed);
+    let mut clients: Vec<_> = (0..100).map(|_| cluster.client(deposed)).collect();
+    let longer = reported(&cluster, deposed, "last_log") + 50;
+    others.iter().for_each(|node| cluster.pause(*node, true));
+    // A batch of this size does not wait for the earlier ones.
+    let value = "x".repeat(16 << 10);
+    for client in &mut clients {
+        client.send(&[&["SET", "never acknowledged", &value]]).expect("it is sent");
+    }
+    wait_until("the leader's log grows", || reported(&cluster, deposed, "last_log") > longer);
+    let evidence = finding(&cluster, deposed, "no-quorum")["evidence"].to_string();
+    cluster.kill_all();
+    start_nodes(&mut cluster, &others);
+    let successor = cluster.leader_among(&others);
+    set(&cluster, successor, "acknowledged", "v");
+    wait_archived(&cluster, successor);
+    cluster.kill_all();
+
+    let last_entry = |outcome: Outcome| {
+        let report = outcome.success().json();
+        ["term", "leader", "index"]
+            .map(|part| report["last_entry"][part].as_u64().unwrap_or_else(|| panic!("{report}")))
+    };
+    let (stale_file, file) = (cluster.dir().join("stale"), cluster.dir().join("current"));
+    let stale = last_entry(recover(&cluster, deposed, &stale_file, &["--json"]));
+    let current = last_entry(recover(&cluster, successor, &file, &["--json"]));
+    let archived = last_entry(run(&cluster, &["verify", path_text(&archive_dir(&cluster)), "--json"]));
+    assert!(stale[2] > current[2], "the deposed leader's log is longer: {stale:?}, {current:?}");
+    assert!(stale < archived && archived <= current, "{stale:?}, {archived:?}, {current:?}");
+    assert_eq!(get(&restored(&stale_file), 0, "acknowledged"), None);
+    assert_eq!(get(&restored(&file), 0, "acknowledged").as_deref(), Some("v"));
+
+    let text = format!("term {}, leader {}, index ", stale[0], stale[1]);
+    let verified = run(&cluster, &["verify", path_text(&stale_file)]);
+    assert!(evidence.contains(&text) && verified.out.contains(&text), "{text}: {evidence}, {verified:?}");
 }
 
 #[test]

@@ -109,12 +109,13 @@ def restored(binary: str, backup: pathlib.Path, directory: pathlib.Path, passwor
 
 
 def of_recovered(binary: str, work: pathlib.Path, told: dict, expected: list):
-    """The directory with the longest log holds every acknowledged write."""
+    """The directory with the newest last entry holds every acknowledged write."""
     backups = {}
     for number in (1, 2, 4):
         backup = work / f"recovered-{number}"
         report = subprocess.check_output([binary, "recover", work / f"node-{number}", backup, "--json"])
-        backups[json.loads(report)["index"]] = backup
+        last = json.loads(report)["last_entry"]
+        backups[last["term"], last["leader"], last["index"]] = backup
     with restored(binary, backups[max(backups)], work / "recovered", told["password"]) as client:
         yield from compare(client, expected)
 

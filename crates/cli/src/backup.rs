@@ -15,6 +15,7 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use quorate_engine::admin::Backup;
 use quorate_recovery::backup::{self, BackupError, Contents};
+use quorate_recovery::replay::LogId;
 use serde_json::{Value, json};
 
 use crate::endpoint::{AdminArgs, Endpoint, Fallback};
@@ -62,8 +63,7 @@ pub(crate) fn run(args: &BackupArgs) -> Result<(), Failure> {
         }
     };
     publish(&part, &args.file).with_context(|| format!("cannot write {}", args.file.display()))?;
-    print_contents(args.json, &args.file, &contents, Value::Null);
-    Ok(())
+    print_backup(args.json, &args.file, &contents, Value::Null)
 }
 
 /// Checks that a backup may be written under this name.
@@ -102,6 +102,33 @@ pub(crate) fn print_contents(as_json: bool, file: &Path, contents: &Contents, mo
         "{}: {bytes} bytes, up to entry {index}{held}; all checksums are valid",
         file.display()
     ));
+}
+
+/// Prints a backup file's contents and its last entry, by which an operator finds the newest of several copies.
+pub(crate) fn print_backup(
+    as_json: bool,
+    file: &Path,
+    contents: &Contents,
+    mut more: Value,
+) -> Result<(), Failure> {
+    let last = backup::last_entry(file).map_err(|error| backup_failure(file, error))?;
+    more["last_entry"] = last_entry_json(last);
+    print_contents(as_json, file, contents, more);
+    if !as_json {
+        print_last_entry(last);
+    }
+    Ok(())
+}
+
+pub(crate) fn last_entry_json(last: Option<LogId>) -> Value {
+    last.map(|LogId { leader, index }| json!({ "term": leader.term, "leader": leader.node, "index": index }))
+        .into()
+}
+
+pub(crate) fn print_last_entry(last: Option<LogId>) {
+    if let Some(LogId { leader, index }) = last {
+        output::line(&format!("last entry: term {}, leader {}, index {index}", leader.term, leader.node));
+    }
 }
 
 pub(crate) fn backup_failure(file: &Path, error: BackupError) -> Failure {

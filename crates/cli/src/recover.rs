@@ -11,7 +11,7 @@ use clap::Args;
 use quorate_recovery::{RecoverError, Recovered, Recovery};
 use serde_json::json;
 
-use crate::backup::{check_target, print_contents, publish, with_suffix};
+use crate::backup::{check_target, print_backup, publish, with_suffix};
 use crate::exit::{Code, Failure};
 use crate::{output, usage};
 
@@ -56,8 +56,7 @@ pub(crate) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     });
     // Only copies are left in it.
     let _ = fs::remove_dir_all(&scratch);
-    report(args, &recovered?);
-    Ok(())
+    report(args, &recovered?)
 }
 
 fn recover(args: &RecoverArgs, scratch: &Path) -> Result<Recovered, Failure> {
@@ -78,12 +77,12 @@ fn recover(args: &RecoverArgs, scratch: &Path) -> Result<Recovered, Failure> {
     recovery.write(args.before).map_err(failure)
 }
 
-fn report(args: &RecoverArgs, recovered: &Recovered) {
+fn report(args: &RecoverArgs, recovered: &Recovered) -> Result<(), Failure> {
     let Recovered { contents, committed, last, has_corrupt_end, .. } = recovered;
     let more = json!({ "committed": committed, "last": last, "corrupt_end": has_corrupt_end });
-    print_contents(args.json, &args.file, contents, more);
+    print_backup(args.json, &args.file, contents, more)?;
     if args.json {
-        return;
+        return Ok(());
     }
     let index = contents.index;
     if index > *committed {
@@ -101,4 +100,5 @@ fn report(args: &RecoverArgs, recovered: &Recovered) {
             "the log is corrupt after entry {last}; another node's directory may hold more"
         ));
     }
+    Ok(())
 }

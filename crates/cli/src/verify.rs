@@ -16,10 +16,10 @@ use anyhow::anyhow;
 use clap::Args;
 use quorate_archive::ENTRY_INTERVAL_MS_MAX;
 use quorate_recovery::backup;
-use quorate_recovery::replay::{Entry, Replay, is_state_check};
+use quorate_recovery::replay::{Entry, LogId, Replay, is_state_check};
 use serde_json::{Value, json};
 
-use crate::backup::{backup_failure, print_contents};
+use crate::backup::{backup_failure, last_entry_json, print_backup, print_last_entry};
 use crate::exit::{Code, Failure};
 use crate::progress::Progress;
 use crate::replay::{self, ArchiveArgs, ArchiveSource, Moment, Snapshot, Source, Span, Stop, format_time};
@@ -56,8 +56,7 @@ pub(crate) fn run(args: &VerifyArgs) -> Result<(), Failure> {
     }
     let contents =
         backup::verify(&args.file, args.checksums_only).map_err(|e| backup_failure(&args.file, e))?;
-    print_contents(args.json, &args.file, &contents, Value::Null);
-    Ok(())
+    print_backup(args.json, &args.file, &contents, Value::Null)
 }
 
 /// Verifies an archive, and fails if it has a defect.
@@ -72,6 +71,7 @@ fn archive(source: &ArchiveSource, options: &VerifyArgs) -> Result<(), Failure> 
         read: Vec::new(),
         resume_ms: None,
         expired_up_to: None,
+        last_entry: None,
     };
     if let Err(failure) = verifier.run() {
         let Some(time_ms) = verifier.resume_ms else { return Err(failure) };
@@ -104,6 +104,8 @@ struct Verifier<'a> {
     resume_ms: Option<u64>,
     /// The entry of the oldest snapshot, if retention has overtaken the verification.
     expired_up_to: Option<u64>,
+    /// The last entry of the newest cluster that a replay has reached.
+    last_entry: Option<LogId>,
 }
 
 impl Verifier<'_> {
@@ -207,6 +209,9 @@ impl Verifier<'_> {
             digests.extend(is_state_check(entry).then(|| ((span.cluster, entry.id.index), replay.digest())));
             Ok(())
         })?;
+        if self.source.spans().last().is_some_and(|newest| newest.cluster == span.cluster) {
+            self.last_entry = self.last_entry.max(replay.last());
+        }
         self.computed.extend(digests);
         self.compare_digests();
         Ok(is_complete.then_some(replay))
@@ -367,6 +372,7 @@ impl Verifier<'_> {
                 "ranges": self.source.spans().iter().map(span).collect::<Vec<_>>(),
                 "unverified_ranges": self.source.other_spans().iter().map(span).collect::<Vec<_>>(),
                 "gaps": gaps.collect::<Vec<_>>(),
+                "last_entry": last_entry_json(self.last_entry),
                 "entries": entries,
                 "snapshots": snapshots,
                 "digests_compared": digests_compared,
@@ -378,6 +384,7 @@ impl Verifier<'_> {
             for span in self.source.spans() {
                 output::line(&format!("cluster {:032x}: archived from {span}", span.cluster));
             }
+            print_last_entry(self.last_entry);
             for span in self.source.other_spans() {
                 output::line(&format!(
                     "cluster {:032x}: not verified without --cluster; archived from {span}",

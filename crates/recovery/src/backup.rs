@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_commands::{State, StateDecoder};
 use quorate_machine::state::machine::{self, Replicated};
-use quorate_storage::{SnapshotInfo, SnapshotReader};
+use quorate_storage::{LogId, SnapshotInfo, SnapshotReader};
 
 /// A summary of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,6 +106,14 @@ pub fn verify(file: &Path, checksums_only: bool) -> Result<Contents, BackupError
     }
     let replicated = read(file, &mut reader)?;
     Ok(contents(reader.info(), Some(&replicated.state)))
+}
+
+/// Returns the id of the last entry that a backup includes.
+///
+/// # Errors
+/// The file is unreadable or corrupt.
+pub fn last_entry(file: &Path) -> Result<Option<LogId>, BackupError> {
+    Ok(SnapshotReader::open_file(file)?.info().manifest.last_log_id)
 }
 
 /// Decodes a backup's state, without the parts that belong to the old cluster's connections.

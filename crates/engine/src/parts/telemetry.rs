@@ -137,6 +137,7 @@ impl Telemetry {
         };
         let healthy = voters.iter().filter(is_healthy).count();
         metrics.node = me.0;
+        metrics.last_entry = raft.durable.map(|id| (id.leader.term, id.leader.node, id.index));
         metrics.committed = raft.committed.map_or(0, |id| id.index);
         metrics.lease_reads_local = replication.source.lease_reads.local.load(Relaxed);
         metrics.lease_reads_fallback = replication.source.lease_reads.fallback.load(Relaxed);

@@ -62,6 +62,8 @@ pub(super) struct NodeFacts {
     /// The age of an fsync that has not finished.
     pub(super) fsync_pending_ms: u64,
     pub(super) disk: Disk,
+    /// The term, leader and index of the last entry on its disk. `None` before version 0.6.0.
+    pub(super) last_entry: Option<(u64, u64, u64)>,
     /// A data file that was deleted or moved.
     pub(super) missing_file: Option<String>,
     /// The members that have applied writes which the cluster has lost, each with its last such entry.

@@ -143,6 +143,7 @@ impl Observer {
                 reserved: disk.reserved_bytes,
                 is_full: matches!(readiness, Err(NotReady::DiskFull)),
             },
+            last_entry: metrics.last_entry,
             missing_file: metrics.missing_file.clone(),
             lost_writes: metrics.lost_writes.clone(),
             memory: Memory { lowest_limit: node.memory_limit().unwrap_or(0), ..memory(&metrics, evicts) },

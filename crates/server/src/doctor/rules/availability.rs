@@ -122,14 +122,16 @@ fn unavailable(facts: &Facts, outage: Outage) -> Finding {
             let save = if facts.checked().any(|(_, node)| node.missing_file.is_some()) {
                 "keep the survivors running, because data files are missing. Save the data with `quorate backup FILE`"
             } else {
-                "stop the survivor with the longest log, save its data with `quorate recover DATA-DIR FILE`"
+                "stop the survivor with the newest last entry (the highest term, then leader, then index), \
+                 save its data with `quorate recover DATA-DIR FILE`"
             };
             finding(Kind::NoQuorum)
                 .evidence(format!(
-                    "Node {} reaches {reachable} of {} voters, and a quorum needs {}",
+                    "Node {} reaches {reachable} of {} voters, and a quorum needs {}{}",
                     facts.answered_by,
                     facts.voters().count(),
-                    majority(facts)
+                    majority(facts),
+                    last_entries(facts)
                 ))
                 .remedy(format!(
                     "Start the unreachable voters, and check the network between the nodes. If they are running, \
@@ -245,4 +247,17 @@ fn learner(facts: &Facts, id: u64, member: &Member) -> Finding {
     Finding::new(Kind::LearnerNotPromoted, severity, Some(id), summary)
         .evidence(format!("It has been a learner for at least {}{listed}. Voters: {voters}", span(seconds)))
         .remedy(format!("Unless that is intended, run: quorate cluster promote {}", join(all, " ")))
+}
+
+/// Describes the end of each reachable node's log. Its length alone would mislead: a deposed leader's log can be the
+/// longest, and still lack acknowledged writes (Raft §5.4.1).
+fn last_entries(facts: &Facts) -> String {
+    let describe = |(id, member): (u64, &Member)| match member.facts.as_ref().and_then(|node| node.last_entry)
+    {
+        Some((term, leader, index)) => {
+            format!(". Last entry of node {id}: term {term}, leader {leader}, index {index}")
+        }
+        None => format!(". Node {id} does not report its last entry, which `quorate recover` prints"),
+    };
+    facts.reachable().map(describe).collect()
 }
