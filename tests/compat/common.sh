@@ -8,11 +8,19 @@ root=$(cd "$compat/../.." && pwd)
 # The format needs RUSTC_BOOTSTRAP, which makes Cargo rebuild dependencies, so TARGET is not the usual directory.
 describe() {
     local name packages=()
-    for name in node commands engine keyspace machine raft raft-types recovery resp settings storage tls; do
+    for name in node commands engine keyspace machine raft raft-types recovery resp script service settings storage \
+        tls tls-core; do
         [ ! -d "$1/crates/$name" ] || packages+=(--package "quorate-$name")
     done
-    (cd "$1" && RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS="-Z unstable-options --output-format json --document-hidden-items" \
-        cargo doc --quiet --locked --no-deps --lib --target-dir "$2" "${packages[@]}")
+    # Without private items, rustdoc omits the members of a type that is reachable but has no public path.
+    local flags="-Z unstable-options --output-format json --document-hidden-items --document-private-items -A warnings"
+    (cd "$1" && RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS=$flags \
+        cargo doc --quiet --locked --no-deps --lib --target-dir "$2" --features "$(features "$1")" "${packages[@]}")
+}
+
+# features CHECKOUT: prints the library's features. --all-features would add those that other crates have for tests.
+features() {
+    sed -n '/^\[features\]/,/^\[/s|^\([a-z0-9_-]*\) *=.*|quorate-node/\1|p' "$1/crates/node/Cargo.toml" | paste -sd ,
 }
 
 # library MODE TARGET: see library.py.

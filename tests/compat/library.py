@@ -2,7 +2,6 @@
 
     library.py program DIRECTORY    Rust that uses every documented item, one item per line
     library.py next DIRECTORY       the same, without the types of other crates that the library does not re-export
-    library.py surface DIRECTORY    the names of all public items, documented or hidden
 
 The program is as strict as an application can be: it has full struct literals and patterns, exhaustive matches, trait
 implementations, and bounds for all implemented traits. The compiler then decides whether a later version is compatible.
@@ -43,8 +42,9 @@ def fields(crate: Crate, kind: Json | str) -> tuple[list[Json], bool]:
     """Returns the public fields of a struct or variant, and whether it has no others."""
     shape, inner = tagged(kind)
     numbers = inner if shape == "tuple" else inner["fields"] if inner else []
-    is_complete = None not in numbers if shape == "tuple" else not (inner and inner["has_stripped_fields"])
-    return [crate.item(number) for number in numbers if number is not None], is_complete
+    # The fields of a variant have the default visibility.
+    public = [field for field in map(crate.item, numbers) if field["visibility"] in ("public", "default")]
+    return public, len(public) == len(numbers)
 
 
 def impls(crate: Crate, inner: Json) -> Iterator[tuple[Json, Json]]:
@@ -281,51 +281,12 @@ class Program:
         )
 
 
-def deref_targets(workspace: Workspace, crate: Crate, inner: Json) -> Iterator[tuple[str, bool]]:
-    """Yields `*Target` for a type that implements `Deref`, and whether that is hidden.
-
-    One of our own types must be exported to be a target, so that the surface lists its methods too.
-    """
-    for item, block in impls(crate, inner):
-        if block["trait"] and not block["blanket_impl"] and crate.key(block["trait"]["id"])[-1] == "Deref":
-            (target,) = (one for one in map(crate.item, block["items"]) if one["name"] == "Target")
-            renderer = Renderer(workspace, crate)
-            name = renderer.type(target["inner"]["assoc_type"]["type"])
-            exported = {export.key for export in workspace.library.exports}
-            if any(key[0] in workspace.crates for key in renderer.mentioned - exported):
-                sys.exit(f"{renderer.type(block['for'])} exposes {name} through Deref: the library must export it")
-            yield "*" + name.removeprefix(f"{LIBRARY}::"), is_hidden(item)
-
-
-def surface(workspace: Workspace) -> Iterator[str]:
-    """Yields each public path with its fields, variants and methods. Further paths of an item refer to the first."""
-    for export in workspace.library.exports:
-        state, name = "hidden" if export.is_hidden else "documented", export.path.removeprefix(f"{LIBRARY}::")
-        if export.path != (path := workspace.path(export.key)):
-            yield f"{state} {name} = {path.removeprefix(f'{LIBRARY}::')}"
-            continue
-        crate, item = workspace.definition(export.key)
-        kind, inner = tagged(item["inner"])
-        parts = fields(crate, inner["kind"])[0] if kind == "struct" else []
-        parts += map(crate.item, inner.get("variants", inner.get("items", [])))
-        found = [(part["name"], is_hidden(part)) for part in parts]
-        found += [(member["name"] + "()", hidden) for member, _, hidden in members(crate, inner)]
-        found += deref_targets(workspace, crate, inner)
-        shown = sorted(part for part, hidden in found if export.is_hidden or not hidden)
-        yield f"{state} {name}" + (f": {' '.join(shown)}" if shown else "")
-        if rest := sorted(part for part, hidden in found if hidden and not export.is_hidden):
-            yield f"hidden {name}: {' '.join(rest)}"
-
-
 def main() -> None:
-    if len(sys.argv) != 3 or sys.argv[1] not in ("program", "next", "surface"):
+    if len(sys.argv) != 3 or sys.argv[1] not in ("program", "next"):
         sys.exit(__doc__)
     workspace = Workspace(Path(sys.argv[2]))
-    if sys.argv[1] == "surface":
-        print(*sorted(surface(workspace)), sep="\n")
-    else:
-        lines = Program(workspace, follows_other_crates=sys.argv[1] == "program").lines
-        print(*sorted(set(lines), key=lambda line: line.split("_", 1)[::-1]), sep="\n")
+    lines = Program(workspace, follows_other_crates=sys.argv[1] == "program").lines
+    print(*sorted(set(lines), key=lambda line: line.split("_", 1)[::-1]), sep="\n")
 
 
 if __name__ == "__main__":

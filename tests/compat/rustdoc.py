@@ -3,7 +3,7 @@
 import json
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -61,6 +61,8 @@ class Crate:
         if self.document["format_version"] != FORMAT:
             print(f"{file}: format {self.document['format_version']}, expected {FORMAT}", file=sys.stderr)
         self.name: str = self.item(self.document["root"])["name"]
+        # The other crates whose items it re-exports with `*`.
+        self.globs: list[str] = []
         self.exports = list(self.walk(self.document["root"], self.name, False))
         paths = self.document["paths"].items()
         self.ids = {tuple(entry["path"]): number for number, entry in paths if entry["crate_id"] == 0}
@@ -74,6 +76,8 @@ class Crate:
     def walk(self, module: int, prefix: str, in_hidden: bool) -> Iterator[Export]:
         for number in self.item(module)["inner"]["module"]["items"]:
             item = self.item(number)
+            if item["visibility"] != "public":
+                continue
             name, hidden = item["name"], in_hidden or is_hidden(item)
             if use := item["inner"].get("use"):
                 name, number = use["name"], use["id"]
@@ -81,6 +85,8 @@ class Crate:
             if item and "module" in item["inner"]:
                 path = prefix if use and use["is_glob"] else f"{prefix}::{name}"
                 yield from self.walk(number, path, hidden or is_hidden(item))
+            elif use and use["is_glob"]:
+                self.globs.append("::".join(self.key(number)))
             else:
                 yield Export(f"{prefix}::{name}", self.key(number), hidden or bool(item and is_hidden(item)))
 
@@ -91,6 +97,13 @@ class Workspace:
     def __init__(self, directory: Path) -> None:
         self.crates = {crate.name: crate for crate in map(Crate, sorted(directory.glob("quorate*.json")))}
         self.library = self.crates[LIBRARY]
+        # For a crate that another re-exports as a whole, that other crate. Applications depend on it by name.
+        self.facades: dict[str, Crate] = {}
+        for crate in self.crates.values():
+            for name in crate.globs:
+                self.facades[name] = crate
+                exports = self.crates[name].exports
+                crate.exports += [replace(one, path=one.path.replace(name, crate.name, 1)) for one in exports]
 
     def definition(self, key: Key) -> tuple[Crate, Json]:
         crate = self.crates[key[0]]
@@ -100,7 +113,7 @@ class Workspace:
         """Returns the path by which an application names an item, preferably one of the library."""
         if not key[0].startswith(LIBRARY):
             return third_party_path(key)
-        for crate in (self.library, self.crates[key[0]]):
+        for crate in (self.library, self.facades.get(key[0], self.crates[key[0]])):
             if exports := [export for export in crate.exports if export.key == key]:
                 return min(exports, key=lambda one: (one.is_hidden, one.path.count("::"), one.path)).path
         raise LookupError(f"{'::'.join(key)} is in a public signature but has no public path")
@@ -189,7 +202,9 @@ class Renderer:
         for generics in several:
             for param in generics["params"]:
                 kind, inner = tagged(param["kind"])
-                if not inner.get("is_synthetic"):
+                if kind == "const":
+                    params.append(f"const {param['name']}: {self.type(inner['type'])}")
+                elif not inner.get("is_synthetic"):
                     bounds = " + ".join(inner["outlives"]) if kind == "lifetime" else self.bounds(inner["bounds"])
                     params.append(f"{param['name']}: {bounds}" if bounds else param["name"])
             for kind, inner in map(tagged, generics["where_predicates"]):
