@@ -152,6 +152,7 @@ impl Telemetry {
         };
         let healthy = voters.iter().filter(is_healthy).count();
         metrics.node = me.0;
+        metrics.last_entry = raft.durable.map(|id| (id.leader.term, id.leader.node, id.index));
         metrics.committed = raft.committed.map_or(0, |id| id.index);
         replication.add_lease_reads(metrics);
         metrics.lost_writes = self.records.lost_writes.by_member(|node| members.nodes.contains_key(&node));
