@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_testkit::{Authority, Valid};
-use quorate_tls::{
+use quorate_tls_core::{
     Client, ClientCertificates, ClientOptions, Files, PeerFailure, Peers, PeersOptions, Protocols, Reload,
     Server, ServerOptions, Validity, explain,
 };
