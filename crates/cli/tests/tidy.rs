@@ -22,7 +22,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("raft-types", &[]),
     ("storage", &["mutations", "raft-types", "settings"]),
     ("service", &[]),
-    ("tls", &["service"]),
+    // The other rows name `tls-core` as they import it: `tls`.
+    ("tls-core", &["service"]),
+    ("tls", &["tls-core"]),
     ("client", &["resp", "tls"]),
     ("archive", &["mutations", "service", "tls"]),
     ("raft", &["mutations", "raft-types", "service", "settings", "storage", "tls"]),
@@ -78,7 +80,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("conformance", &["commands", "keyspace", "resp"]),
-    ("testkit", &["cli", "client", "commands", "engine", "keyspace", "raft", "resp", "server", "storage"]),
+    (
+        "testkit",
+        &["cli", "client", "commands", "engine", "keyspace", "raft", "resp", "server", "storage", "tls"],
+    ),
 ];
 
 /// The only crates that may depend on each of these external libraries.
@@ -99,8 +104,8 @@ const ALLOWED_DEPENDENTS: &[(&str, &[&str])] = &[
     ("anyhow", &["cli"]),
     ("mlua", &["script"]),
     ("mlua-sys", &["lua"]),
-    ("rustls", &["tls"]),
-    ("tokio-rustls", &["tls"]),
+    ("rustls", &["tls-core"]),
+    ("tokio-rustls", &["tls-core"]),
     ("mad-turmoil", &["testkit"]),
 ];
 

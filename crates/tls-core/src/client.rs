@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 use crate::error::{explain_own, is_plaintext_peer, pin_would_help};
 use crate::pin::PinVerifier;
 use crate::self_signed::SelfSignedVerifier;
-use crate::{Error, Files, Pin, Stream, explain, files, provider};
+use crate::{Error, Files, Pin, Stream, explain, files, select_provider};
 
 /// The usual paths of the system's CA bundle.
 const SYSTEM_CAS: [&str; 3] =
@@ -103,7 +103,8 @@ impl Client {
     pub fn accepting_self_signed(options: &ClientOptions) -> Result<Client, Error> {
         let Some(ca) = &options.ca else { return Client::load(options) };
         let standard =
-            WebPkiServerVerifier::builder_with_provider(Arc::new(files::roots(ca)?), provider()).build();
+            WebPkiServerVerifier::builder_with_provider(Arc::new(files::roots(ca)?), select_provider()?)
+                .build();
         let standard = standard.map_err(|error| Error::Together(error.to_string()))?;
         let verifier = Arc::new(SelfSignedVerifier { standard, trusted: files::certs(ca)? });
         Client::finish(builder()?.dangerous().with_custom_certificate_verifier(verifier), options)
@@ -114,7 +115,7 @@ impl Client {
     /// # Errors
     /// The client's own certificate or key cannot be used.
     pub fn pinned(options: &ClientOptions, pin: Pin) -> Result<Client, Error> {
-        let verifier = Arc::new(PinVerifier::new(pin));
+        let verifier = Arc::new(PinVerifier::new(pin)?);
         Client::finish(builder()?.dangerous().with_custom_certificate_verifier(verifier), options)
     }
 
@@ -177,7 +178,7 @@ impl Client {
 }
 
 fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Error> {
-    ClientConfig::builder_with_provider(provider())
+    ClientConfig::builder_with_provider(select_provider()?)
         .with_safe_default_protocol_versions()
         .map_err(|error| Error::Together(error.to_string()))
 }

@@ -14,7 +14,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use crate::advice::{self, Defect, NEW_KEY, SUPPORTED_KEYS};
 use crate::pem::{self, Section};
 use crate::x509::{self, Certificate};
-use crate::{Error, provider};
+use crate::{Error, select_provider};
 
 /// The PEM labels of certificates.
 const CERTIFICATE_LABELS: [&str; 2] = ["CERTIFICATE", "X509 CERTIFICATE"];
@@ -72,7 +72,7 @@ impl Files {
     /// rejects version 1 certificates, which it can serve.
     pub(crate) fn certified(&self, mut certs: Vec<CertificateDer<'static>>) -> Result<CertifiedKey, Error> {
         let der = key(&self.key)?;
-        let key = provider().key_provider.load_private_key(der.clone_key()).map_err(|_| {
+        let key = select_provider()?.key_provider.load_private_key(der.clone_key()).map_err(|_| {
             let of_certificate = || advice::unsupported_public_key(&Certificate::parse(&certs[0])?, 4096);
             let kind =
                 advice::unsupported_key_type(der.secret_der()).map(str::to_owned).or_else(of_certificate);

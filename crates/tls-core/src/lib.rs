@@ -47,8 +47,25 @@ pub type Stream<S> = tokio_rustls::TlsStream<S>;
 /// The first byte of every TLS connection (a handshake record). No RESP, HTTP or peer connection starts with it.
 pub const FIRST_BYTE: u8 = 0x16;
 
-/// Returns the crypto provider. It is passed explicitly, because the process-wide default could be set twice.
+/// Returns the crypto provider `ring`.
+#[cfg(feature = "ring")]
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Returns `ring`, or without that feature the application's provider. It is passed explicitly, because rustls would
+/// otherwise install a process-wide default.
+fn select_provider() -> Result<Arc<CryptoProvider>, Error> {
+    #[cfg(feature = "ring")]
+    let provider = Some(provider());
+    #[cfg(not(feature = "ring"))]
+    let provider = CryptoProvider::get_default().cloned();
+    provider.ok_or_else(|| {
+        Error::Together(
+            "rustls has no crypto provider; call CryptoProvider::install_default first, or enable the feature `ring` \
+             of quorate-node"
+                .to_owned(),
+        )
+    })
 }

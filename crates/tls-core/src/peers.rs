@@ -24,7 +24,7 @@ use crate::client::server_name;
 use crate::error::{explain_tls, is_plaintext_peer, together};
 use crate::files::FileStamps;
 use crate::rejections::Rejections;
-use crate::{Error, Files, Reload, Stream, Validity, explain, provider};
+use crate::{Error, Files, Reload, Stream, Validity, explain, select_provider};
 
 /// The peer port's name in the rejection counts.
 const PORT: &str = "peers";
@@ -219,12 +219,12 @@ fn load_configs(files: &Files) -> Result<Arc<Configs>, Error> {
         )
     };
     let roots = Arc::new(material.roots.ok_or_else(no_ca)?);
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), select_provider()?)
         .build()
         .map_err(|error| Error::Together(error.to_string()))?;
     // All nodes support TLS 1.3.
     let versions = [&rustls::version::TLS13];
-    let mut server = ServerConfig::builder_with_provider(provider())
+    let mut server = ServerConfig::builder_with_provider(select_provider()?)
         .with_protocol_versions(&versions)
         .map_err(together)?
         .with_client_cert_verifier(verifier)
@@ -232,7 +232,7 @@ fn load_configs(files: &Files) -> Result<Arc<Configs>, Error> {
     // Disable resumption: a resumed session could outlive its certificate.
     server.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
-    let client = ClientConfig::builder_with_provider(provider())
+    let client = ClientConfig::builder_with_provider(select_provider()?)
         .with_protocol_versions(&versions)
         .map_err(together)?
         .with_root_certificates(roots)

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, OtherError, SignatureScheme};
+use sha2::{Digest, Sha256};
 
 use crate::x509::Certificate;
-use crate::{Error, files, provider};
+use crate::{Error, files, select_provider};
 
 /// The SHA-256 fingerprint of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,9 +48,7 @@ impl Pin {
     }
 
     fn of(certificate: &[u8]) -> Pin {
-        // rustls exposes its hash functions through the cipher suites only.
-        let sha256 = TLS13_AES_128_GCM_SHA256.tls13().expect("a TLS 1.3 suite").common.hash_provider;
-        Pin(sha256.hash(certificate).as_ref().try_into().expect("SHA-256 has 32 bytes"))
+        Pin(Sha256::digest(certificate).into())
     }
 }
 
@@ -77,8 +75,8 @@ pub(crate) struct PinVerifier {
 }
 
 impl PinVerifier {
-    pub(crate) fn new(pin: Pin) -> PinVerifier {
-        PinVerifier { pin, algorithms: provider().signature_verification_algorithms }
+    pub(crate) fn new(pin: Pin) -> Result<PinVerifier, Error> {
+        Ok(PinVerifier { pin, algorithms: select_provider()?.signature_verification_algorithms })
     }
 }
 

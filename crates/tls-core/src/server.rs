@@ -13,7 +13,7 @@ use crate::advice::Defect;
 use crate::error::together;
 use crate::files::FileStamps;
 use crate::rejections::Rejections;
-use crate::{Error, Files, Reload, Stream, Validity, provider};
+use crate::{Error, Files, Reload, Stream, Validity, select_provider};
 
 /// Client certificate authentication (Redis' `tls-auth-clients`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -162,7 +162,7 @@ impl Reload for Server {
 
 fn config(options: &ServerOptions) -> Result<(Arc<ServerConfig>, Validity), Error> {
     let material = options.files.load()?;
-    let builder = ServerConfig::builder_with_provider(provider())
+    let builder = ServerConfig::builder_with_provider(select_provider()?)
         .with_protocol_versions(&options.protocols.versions())
         .map_err(together)?;
     let builder = match (options.clients, material.roots) {
@@ -172,7 +172,8 @@ fn config(options: &ServerOptions) -> Result<(Arc<ServerConfig>, Validity), Erro
             return Err(Error::Together(what.to_owned()));
         }
         (mode, Some(roots)) => {
-            let mut verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+            let mut verifier =
+                WebPkiClientVerifier::builder_with_provider(Arc::new(roots), select_provider()?);
             if mode == ClientCertificates::Optional {
                 verifier = verifier.allow_unauthenticated();
             }

@@ -12,7 +12,7 @@ use super::error::{ValueError, invalid};
 const REDIS_LEVELS: [(&str, &str); 4] =
     [("verbose", "debug"), ("notice", "info"), ("warning", "warn"), ("nothing", "off")];
 /// The log targets that can be selected alone.
-const TARGETS: [&str; 10] = [
+const TARGETS: [&str; 11] = [
     "openraft",
     "quorate",
     "quorate_commands",
@@ -22,8 +22,11 @@ const TARGETS: [&str; 10] = [
     "quorate_server",
     "quorate_storage",
     "quorate_tls",
+    "quorate_tls_core",
     "script",
 ];
+/// The prefixes under which modules logged in earlier releases, and today's.
+const MOVED: [(&str, &str); 2] = [("quorate::", "quorate_engine::"), ("quorate_tls::", "quorate_tls_core::")];
 
 /// The value to store for a level, or for directives separated by commas, semicolons or whitespace.
 pub(super) fn parse(text: &str) -> Result<String, ValueError> {
@@ -60,12 +63,12 @@ pub(crate) fn effective(stored: &str) -> String {
             format!("{directive}={STATIC_MAX_LEVEL}")
         }
     };
-    // Until 0.3.0, the engine's modules logged as `quorate::MODULE`, as those of the command line still do.
-    let with_engine = |directive: String| match directive.strip_prefix("quorate::") {
-        Some(module) => format!("{directive},quorate_engine::{module}"),
-        None => directive,
+    let with_moved = |directive: String| {
+        let moved =
+            MOVED.iter().find_map(|(old, new)| Some(format!(",{new}{}", directive.strip_prefix(old)?)));
+        directive + &moved.unwrap_or_default()
     };
-    let filter = stored.split(',').map(with_level).map(with_engine).collect::<Vec<_>>().join(",");
+    let filter = stored.split(',').map(with_level).map(with_moved).collect::<Vec<_>>().join(",");
     if stored.split(',').any(may_silence_others) { filter } else { format!("info,{filter}") }
 }
 
@@ -102,6 +105,7 @@ mod tests {
             ("level=info", "info,level=info"),
             ("quorate_raft::adapters=debug", "quorate_raft::adapters=debug"),
             ("quorate::cluster=debug", "quorate::cluster=debug,quorate_engine::cluster=debug"),
+            ("quorate_tls::watch=info", "quorate_tls::watch=info,quorate_tls_core::watch=info"),
             ("off,hyper=debug", "off,hyper=debug"),
         ] {
             assert_eq!(effective(&parse(text).expect(text)), expected, "{text:?}");
