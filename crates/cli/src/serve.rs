@@ -3,7 +3,6 @@
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context;
 use quorate_engine::CriticalTasks;
@@ -15,13 +14,6 @@ use tokio_util::sync::CancellationToken;
 use crate::exit::{Code, Failure, in_one_line};
 use crate::settings::{Loaded, ServeArgs, environment, load};
 use crate::{logging, memory, output, systemd, usage};
-
-/// Stack size of each thread. Calls from scripts nest up to 200 deep, some with buffers. Untouched pages cost no
-/// memory.
-const STACK_BYTES: usize = 8 << 20;
-
-/// How long the process waits at exit for its threads.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until it is stopped.
 pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
@@ -64,30 +56,10 @@ fn execute_again() -> std::io::Error {
     }
 }
 
-/// Threads for files, name lookups and readers behind a long command, besides one script and one reader for each
-/// connection thread. tokio starts a thread whenever the last has not had the CPU yet, by default up to 512.
-const SPARE_THREADS_MAX: usize = 20;
-
-/// Returns the number of connection threads for the `threads` setting; 0 means automatic.
-fn connection_threads(setting: u64) -> usize {
-    match usize::try_from(setting) {
-        // Leave one core to the consensus thread. More threads than cores only add context switches.
-        Ok(0) | Err(_) => std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1)),
-        Ok(threads) => threads,
-    }
-}
-
 fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result<Ending, Failure> {
     let restore = crate::restore::at_start(&loaded.options)?;
     let options = loaded.options;
-    let threads = connection_threads(options.threads);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(threads)
-        .max_blocking_threads(threads.saturating_mul(2).saturating_add(SPARE_THREADS_MAX))
-        .thread_stack_size(STACK_BYTES)
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
+    let runtime = quorate_server::runtime(options.threads).context("cannot start the runtime")?;
     let shutdown = CancellationToken::new();
     memory::configure_purging();
     let result = runtime.block_on(async {
@@ -112,7 +84,7 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
         }
     });
     // Remaining tasks may be blocked forever, and their results no longer matter.
-    runtime.shutdown_timeout(EXIT_TIMEOUT);
+    runtime.shutdown_timeout(quorate_server::RUNTIME_SHUTDOWN_TIMEOUT);
     let result = result?;
     if let Err(ServeError::Restart(_)) = result {
         return Ok(Ending::Restart);

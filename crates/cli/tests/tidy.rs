@@ -53,6 +53,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "tls",
         ],
     ),
+    ("connection", &["engine", "resp", "tls"]),
     ("migrate", &["client", "commands", "keyspace", "resp", "settings", "tls"]),
     (
         "server",
@@ -60,6 +61,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "archive",
             "client",
             "commands",
+            "connection",
             "engine",
             "keyspace",
             "mutations",

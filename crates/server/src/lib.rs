@@ -33,6 +33,7 @@ pub use options::{
     Binds, BoundAddresses, DebugAccess, HostPort, LogEngine, OptionsError, PeerPattern, PeerTls, ReadMode,
     Roles, ServeOptions, TlsAuthClients, is_this_host,
 };
+pub use quorate_connection::{RUNTIME_SHUTDOWN_TIMEOUT, runtime};
 pub use quorate_engine::session::Log;
 pub use quorate_engine::{Allocator, ProcessMemory};
 pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, Secret, password};

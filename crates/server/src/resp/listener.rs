@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use quorate_connection::{self as connection, Stop};
 use quorate_engine::CriticalTasks;
 use quorate_engine::metrics::Outcomes;
 use quorate_engine::session::{
@@ -24,8 +25,6 @@ use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::connection::{self, Stop};
-use super::meter;
 use super::tls::TlsAcceptor;
 use super::unix::UnixSocket;
 use crate::descriptors::{ConnectionLimit, ConnectionPermit};
@@ -156,7 +155,7 @@ impl<B: Backend> Shared<B> {
         let limit = if context.clients.len() >= context.clients_max(&tunables) {
             Some("maxclients")
         } else {
-            (!context.fits_connection(meter::fixed_bytes(is_tls)))
+            (!context.fits_connection(connection::fixed_bytes(is_tls)))
                 .then_some("the clients' share of the memory")
         };
         if let Some(limit) = limit {

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use quorate_connection::{Stop, serve};
 use quorate_engine::Node;
 use quorate_engine::session::{Admission, Backend, Session};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
-
-use super::super::connection::{Stop, serve};
 
 use super::{TestServer, bind, encoded, options, until, within};
 use crate::ServeOptions;

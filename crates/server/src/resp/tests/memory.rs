@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use quorate_connection::fixed_bytes;
 use quorate_engine::session::{Backend, ClientOrigin};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::task::JoinHandle;
 
-use super::super::meter::fixed_bytes;
 use super::super::{TOO_MANY, serve_stream};
 use super::{TestServer, encoded, until, within};
 

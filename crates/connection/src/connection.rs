@@ -31,11 +31,11 @@ use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::input::{Input, read_ahead};
-use super::latch::Latch;
-use super::meter::Meter;
-use super::output::{Output, Writer};
-use super::output_limits::{
+use crate::input::{Input, read_ahead};
+use crate::latch::Latch;
+use crate::meter::Meter;
+use crate::output::{Output, Writer};
+use crate::output_limits::{
     check_output, over_output_limit, publish_output_size, soft_limit_duration, soft_limit_expired,
     track_soft_limit,
 };
@@ -58,15 +58,15 @@ const LINGER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Shutdown signals for connections.
 #[derive(Debug, Clone)]
-pub(super) struct Stop {
+pub struct Stop {
     /// Finish the received requests, then close.
-    pub(super) drain: CancellationToken,
+    pub drain: CancellationToken,
     /// Close at once.
-    pub(super) now: CancellationToken,
+    pub now: CancellationToken,
 }
 
 /// Serves a client until one side ends.
-pub(super) fn serve<B: Backend>(
+pub fn serve<B: Backend>(
     session: Session<B>,
     reader: impl AsyncRead + Unpin,
     writer: impl Writer,
@@ -106,7 +106,7 @@ struct Connection<B: Backend, R, W> {
 
 /// Why a connection ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(crate) enum End {
     /// The client disconnected or the socket failed.
     Disconnected,
     /// Close immediately.
@@ -399,7 +399,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         let bytes = self.output.bytes();
         let unauthenticated_limit = OUTPUT_BYTES_UNCOUNTED + UNAUTHENTICATED_OUTPUT_BYTES_MAX;
         if bytes > unauthenticated_limit && self.session.must_authenticate() {
-            tracing::warn!(client = %self.client.origin.addr, bytes, "closing an unauthenticated client that does not read its replies");
+            // Filters in `log-level` name this target.
+            tracing::warn!(target: "quorate_server::resp::connection", client = %self.client.origin.addr, bytes, "closing an unauthenticated client that does not read its replies");
             return Err(End::Killed);
         }
         self.track_soft_limit();

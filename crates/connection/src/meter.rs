@@ -17,9 +17,9 @@ use quorate_engine::session::{
 };
 use quorate_resp::Request;
 
-use super::connection::End;
-use super::input::Input;
-use super::output::Output;
+use crate::connection::End;
+use crate::input::Input;
+use crate::output::Output;
 
 /// Unwritten output above which a connection stops executing, however much memory the node has. Large, because clients
 /// send whole pipelines before they read; Redis has no such limit.
@@ -43,13 +43,13 @@ const REQUESTS_MIN: usize = 16;
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the memory of a connection without buffers.
-pub(super) fn fixed_bytes(is_tls: bool) -> usize {
+pub fn fixed_bytes(is_tls: bool) -> usize {
     CONNECTION_BYTES + if is_tls { TLS_BYTES } else { 0 }
 }
 
 /// The memory accounting of one connection.
 #[derive(Debug)]
-pub(super) struct Meter {
+pub(crate) struct Meter {
     account: ClientAccount,
     /// The capacity for decoded requests and for replies.
     room_bytes: usize,
@@ -64,7 +64,7 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    pub(super) fn new(client: Arc<ConnectedClient>, is_tls: bool) -> Meter {
+    pub(crate) fn new(client: Arc<ConnectedClient>, is_tls: bool) -> Meter {
         let account = ClientAccount::open(client, fixed_bytes(is_tls));
         Meter {
             account,
@@ -78,17 +78,17 @@ impl Meter {
     }
 
     /// Whether connections must pause and free their unused buffers.
-    pub(super) fn is_short(&self) -> bool {
+    pub(crate) fn is_short(&self) -> bool {
         self.account.is_short()
     }
 
     /// Whether more requests may be executed.
-    pub(super) fn has_output_space(&self, output: &Output) -> bool {
+    pub(crate) fn has_output_space(&self, output: &Output) -> bool {
         output.is_empty() || output.bytes() < OUTPUT_BYTES_MAX && !self.is_short()
     }
 
     /// Whether a waiting connection may read. `active` is when it last made progress.
-    pub(super) fn may_read(
+    pub(crate) fn may_read(
         &mut self,
         input: &Input,
         output: &Output,
@@ -104,17 +104,17 @@ impl Meter {
     }
 
     /// The most requests to decode at a time.
-    pub(super) fn requests_max(&self) -> usize {
+    pub(crate) fn requests_max(&self) -> usize {
         (self.account.request_allowance_bytes() / REQUEST_BYTES).clamp(REQUESTS_MIN, GROUP_REQUESTS_MAX)
     }
 
     /// The input after which nothing more is read for the same group.
-    pub(super) fn group_bytes_max(&self) -> usize {
+    pub(crate) fn group_bytes_max(&self) -> usize {
         if self.is_short() { 0 } else { self.account.request_allowance_bytes().min(GROUP_BYTES_MAX) }
     }
 
     /// Notes the requests that are about to be executed, which may outlive their input buffer.
-    pub(super) fn note_requests(&mut self, requests: &VecDeque<Request>) {
+    pub(crate) fn note_requests(&mut self, requests: &VecDeque<Request>) {
         (self.request_bytes, self.largest_request_bytes) = (0, 0);
         self.expected_room_bytes =
             if requests.len() > 1 { requests.len().next_power_of_two() * REQUEST_BYTES } else { 0 };
@@ -125,25 +125,25 @@ impl Meter {
         }
     }
 
-    pub(super) fn note_written(&mut self) {
+    pub(crate) fn note_written(&mut self) {
         self.is_deadlocked = false;
     }
 
-    pub(super) fn note_output_taken(&self) {
+    pub(crate) fn note_output_taken(&self) {
         self.account.note_output_taken();
     }
 
-    pub(super) fn set_room_bytes(&mut self, bytes: usize) {
+    pub(crate) fn set_room_bytes(&mut self, bytes: usize) {
         self.room_bytes = bytes;
     }
 
     /// Records the buffers of a connection that is executing requests.
-    pub(super) fn record(&mut self, input: &Input, output: &Output) {
+    pub(crate) fn record(&mut self, input: &Input, output: &Output) {
         self.account.record(self.usage(input, output, self.largest_request_bytes));
     }
 
     /// Records the buffers of a connection that is about to wait for its socket.
-    pub(super) fn record_waiting(&mut self, input: &Input, output: &Output, has_requests: bool) {
+    pub(crate) fn record_waiting(&mut self, input: &Input, output: &Output, has_requests: bool) {
         self.expected_room_bytes = 0;
         // Unless the connection is paused, its input is the beginning of one request.
         let partial_bytes = if self.has_output_space(output) { input.bytes.len() } else { 0 };
@@ -156,12 +156,12 @@ impl Meter {
     }
 
     /// Evicts clients if a limit is exceeded. Fails if this one has been evicted.
-    pub(super) fn enforce(&self, context: &ServerContext) -> Result<(), End> {
+    pub(crate) fn enforce(&self, context: &ServerContext) -> Result<(), End> {
         if self.account.enforce(context) { Ok(()) } else { Err(End::Killed) }
     }
 
     /// Ready when the node needs the memory of this idle connection's buffers.
-    pub(super) fn poll_release(&self) -> Poll<()> {
+    pub(crate) fn poll_release(&self) -> Poll<()> {
         self.account.poll_release()
     }
 

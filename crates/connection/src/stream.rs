@@ -9,8 +9,8 @@ use quorate_engine::session::{Backend, ClientOrigin, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{self, Stop};
-use super::output::Writer;
+use crate::connection::{self, Stop};
+use crate::output::Writer;
 
 /// Serves a client over any stream until one side closes. After `drain` it finishes the received requests and closes.
 /// The writer must not buffer. Admission control is up to the caller.
@@ -21,7 +21,16 @@ pub async fn serve_stream<B: Backend>(
     writer: impl AsyncWrite + Unpin,
     drain: CancellationToken,
 ) {
-    let session = Session::new(backend, origin);
+    serve_session(Session::new(backend, origin), reader, writer, drain).await;
+}
+
+/// Like [`serve_stream`], with a session that the caller has prepared.
+pub async fn serve_session<B: Backend>(
+    session: Session<B>,
+    reader: impl AsyncRead + Unpin,
+    writer: impl AsyncWrite + Unpin,
+    drain: CancellationToken,
+) {
     let stop = Stop { drain, now: CancellationToken::new() };
     connection::serve(session, reader, Unbuffered(writer), stop).await;
 }

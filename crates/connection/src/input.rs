@@ -15,7 +15,7 @@ use futures_util::FutureExt;
 use quorate_engine::session::{ConnectedClient, Tunables};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
-use super::meter::Meter;
+use crate::meter::Meter;
 
 /// Input that is read ahead while requests execute. For a blocked client the limit is the maximum request size instead,
 /// so that a disconnect behind pipelined requests is noticed.
@@ -34,8 +34,8 @@ const RELEASE_DELAY: Duration = Duration::from_secs(2);
 
 /// The input buffer of a connection.
 #[derive(Debug)]
-pub(super) struct Input {
-    pub(super) bytes: BytesMut,
+pub(crate) struct Input {
+    pub(crate) bytes: BytesMut,
     /// Allocated bytes, including those shared with decoded requests.
     allocated: usize,
     /// The bytes received since the buffer was last replaced. Capacity beyond them has never been touched.
@@ -46,13 +46,13 @@ pub(super) struct Input {
 }
 
 impl Input {
-    pub(super) fn new() -> Input {
+    pub(crate) fn new() -> Input {
         let now = Instant::now();
         Input { bytes: BytesMut::new(), allocated: 0, received: 0, used: now, large_use: now }
     }
 
     /// Reads into the buffer. If `is_frugal`, the buffer grows only by what has arrived.
-    pub(super) fn poll_read(
+    pub(crate) fn poll_read(
         &mut self,
         reader: &mut (impl AsyncRead + Unpin),
         context: &mut Context<'_>,
@@ -77,7 +77,7 @@ impl Input {
     /// Reads what has already arrived behind `decoded_bytes` of requests, so that a pipeline of large requests does not
     /// take a log entry for each. Returns `None` if there is nothing, or the input has reached `bytes_max`. The next
     /// ordinary read reports an error or the end of the input, after the requests have started.
-    pub(super) fn read_more(
+    pub(crate) fn read_more(
         &mut self,
         reader: &mut (impl AsyncRead + Unpin),
         decoded_bytes: usize,
@@ -123,7 +123,7 @@ impl Input {
         &mut self.bytes
     }
 
-    pub(super) fn record_read(&mut self, now: Instant) {
+    pub(crate) fn record_read(&mut self, now: Instant) {
         self.used = now;
         self.allocated = self.allocated.max(self.bytes.capacity());
         if self.bytes.len() > LARGE_BYTES {
@@ -132,7 +132,7 @@ impl Input {
     }
 
     /// Shrinks or frees the buffer if it is empty and its delay has passed.
-    pub(super) fn shrink(&mut self, now: Instant) {
+    pub(crate) fn shrink(&mut self, now: Instant) {
         // The decoder may have grown the buffer.
         self.allocated = self.allocated.max(self.bytes.capacity());
         if !self.bytes.is_empty() || self.allocated == 0 {
@@ -147,7 +147,7 @@ impl Input {
     }
 
     /// Frees the buffer if it is empty.
-    pub(super) fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         if self.bytes.is_empty() && (self.allocated > 0 || self.bytes.capacity() > 0) {
             self.bytes = BytesMut::new();
             (self.allocated, self.received) = (0, 0);
@@ -155,7 +155,7 @@ impl Input {
     }
 
     /// Frees the buffer if it is empty, and replaces it if it is mostly unused. No decoded request may share it.
-    pub(super) fn compact(&mut self) {
+    pub(crate) fn compact(&mut self) {
         self.release();
         if self.held_bytes() > LARGE_BYTES + 2 * self.bytes.len() {
             self.bytes = BytesMut::from(&self.bytes[..]);
@@ -164,20 +164,20 @@ impl Input {
     }
 
     /// Returns the memory that the buffer occupies.
-    pub(super) fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.allocated.max(self.bytes.capacity()).min(self.received.saturating_add(READ_BYTES))
     }
 
-    pub(super) fn is_large(&self) -> bool {
+    pub(crate) fn is_large(&self) -> bool {
         self.allocated > LARGE_BYTES
     }
 
-    pub(super) fn is_released(&self) -> bool {
+    pub(crate) fn is_released(&self) -> bool {
         self.allocated == 0
     }
 
     /// Returns the used and the spare bytes.
-    pub(super) fn sizes(&self) -> (usize, usize) {
+    pub(crate) fn sizes(&self) -> (usize, usize) {
         let len = self.bytes.len();
         (len, self.allocated.max(self.bytes.capacity()).saturating_sub(len))
     }
@@ -186,7 +186,7 @@ impl Input {
 /// Reads ahead while requests execute, up to the limit. Returns `None` after it has freed the buffer of a blocked client.
 /// The `partial_bytes` of an incomplete request do not count, so that it too can be submitted while writes commit.
 /// Only this task changes whether the client is blocked, and it does so before polling this future.
-pub(super) async fn read_ahead(
+pub(crate) async fn read_ahead(
     reader: &mut (impl AsyncRead + Unpin),
     input: &mut Input,
     client: &ConnectedClient,

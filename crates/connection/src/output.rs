@@ -17,7 +17,7 @@ use tokio::net::{TcpStream, tcp, unix};
 const CHUNKS_MAX: usize = 16;
 
 /// The write side of a connection.
-pub(super) trait Writer: AsyncWrite + Unpin {
+pub trait Writer: AsyncWrite + Unpin {
     /// Whether the writer buffers data until it is flushed. A constant, so plain sockets pay nothing for it.
     const NEEDS_FLUSH: bool;
 
@@ -71,7 +71,7 @@ impl Writer for WriteHalf<Stream<TcpStream>> {
 
 /// The output queue of a connection.
 #[derive(Debug, Default)]
-pub(super) struct Output {
+pub(crate) struct Output {
     chunks: VecDeque<Bytes>,
     bytes: usize,
     /// The written bytes of the first chunk, which are freed only with the rest of it.
@@ -85,7 +85,7 @@ pub(super) struct Output {
 }
 
 impl Output {
-    pub(super) fn push(&mut self, chunk: Bytes) {
+    pub(crate) fn push(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
             self.bytes += chunk.len();
             if chunk.len() >= COUNTED_CHUNK_BYTES_MIN {
@@ -96,40 +96,40 @@ impl Output {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.bytes == 0 && !self.needs_flush
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(super) fn counted_bytes(&self) -> usize {
+    pub(crate) fn counted_bytes(&self) -> usize {
         self.counted_bytes
     }
 
     /// Returns the memory of the queue without the chunks that count themselves.
-    pub(super) fn uncounted_bytes(&self) -> usize {
+    pub(crate) fn uncounted_bytes(&self) -> usize {
         self.bytes + self.first_written_bytes - self.counted_bytes
             + self.chunks.capacity() * size_of::<Bytes>()
     }
 
     /// Returns an upper bound of the longest counted chunk.
-    pub(super) fn largest_bytes(&self) -> usize {
+    pub(crate) fn largest_bytes(&self) -> usize {
         self.largest_bytes
     }
 
     /// Frees the queue's spare capacity.
-    pub(super) fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         self.chunks.shrink_to_fit();
     }
 
-    pub(super) fn chunk_count(&self) -> usize {
+    pub(crate) fn chunk_count(&self) -> usize {
         self.chunks.len()
     }
 
     /// Writes some output or flushes the writer, and returns the bytes written. Cancel-safe.
-    pub(super) async fn write_some<W: Writer>(&mut self, writer: &mut W) -> io::Result<usize> {
+    pub(crate) async fn write_some<W: Writer>(&mut self, writer: &mut W) -> io::Result<usize> {
         let written = match self.chunks.len() {
             0 if self.needs_flush => {
                 writer.flush().await?;

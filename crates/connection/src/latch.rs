@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use futures_util::task::AtomicWaker;
 
 /// A future that is ready forever once the inner future has completed.
-pub(super) struct Latch<'a> {
+pub(crate) struct Latch<'a> {
     /// `None` once it has completed.
     future: Option<Pin<&'a mut (dyn Future<Output = ()> + Send)>>,
     latch_waker: Arc<LatchWaker>,
@@ -31,12 +31,12 @@ impl Wake for LatchWaker {
 }
 
 impl<'a> Latch<'a> {
-    pub(super) fn new(future: Pin<&'a mut (dyn Future<Output = ()> + Send)>) -> Self {
+    pub(crate) fn new(future: Pin<&'a mut (dyn Future<Output = ()> + Send)>) -> Self {
         let latch_waker = Arc::new(LatchWaker { is_woken: AtomicBool::new(true), task: AtomicWaker::new() });
         Self { future: Some(future), latch_waker }
     }
 
-    pub(super) fn is_set(&mut self) -> bool {
+    pub(crate) fn is_set(&mut self) -> bool {
         if self.latch_waker.is_woken.swap(false, Ordering::AcqRel) {
             let waker = Waker::from(Arc::clone(&self.latch_waker));
             self.future.take_if(|future| future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());

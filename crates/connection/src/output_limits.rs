@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use quorate_engine::session::{ConnectedClient, OUTPUT_BYTES_UNCOUNTED, ServerContext, Tunables};
 
-use super::connection::End;
-use super::output::Output;
+use crate::connection::End;
+use crate::output::Output;
 
 /// Publishes the size of the client's unwritten output.
-pub(super) fn publish_output_size(client: &ConnectedClient, context: &ServerContext, output: &Output) {
+pub(crate) fn publish_output_size(client: &ConnectedClient, context: &ServerContext, output: &Output) {
     let bytes = output.bytes();
     let before = client.output_bytes.swap(bytes, Relaxed);
     client.output_pieces.store(output.chunk_count(), Relaxed);
@@ -18,26 +18,27 @@ pub(super) fn publish_output_size(client: &ConnectedClient, context: &ServerCont
 }
 
 /// Enforces the hard limit of `client-output-buffer-limit`.
-pub(super) fn check_output(
+pub(crate) fn check_output(
     client: &ConnectedClient,
     tunables: &Tunables,
     output: &Output,
 ) -> Result<(), End> {
     let bytes = output.bytes();
     if tunables.output_limits.are_exceeded(client, bytes) {
-        tracing::warn!(client = %client.origin.addr, bytes, "closing a client that exceeded client-output-buffer-limit");
+        // Filters in `log-level` name this target.
+        tracing::warn!(target: "quorate_server::resp::output_limits", client = %client.origin.addr, bytes, "closing a client that exceeded client-output-buffer-limit");
         return Err(over_output_limit(client));
     }
     Ok(())
 }
 
-pub(super) fn over_output_limit(client: &ConnectedClient) -> End {
+pub(crate) fn over_output_limit(client: &ConnectedClient) -> End {
     client.note_output_limit_exceeded();
     End::Killed
 }
 
 /// Records since when the output and the queued pushes have exceeded the soft limit.
-pub(super) fn track_soft_limit(since: &mut Option<Instant>, client: &ConnectedClient, tunables: &Tunables) {
+pub(crate) fn track_soft_limit(since: &mut Option<Instant>, client: &ConnectedClient, tunables: &Tunables) {
     let limit = tunables.output_limits.of(client);
     let soft_bytes = usize::try_from(limit.soft_bytes).unwrap_or(0);
     if soft_bytes == 0 || client.unread_bytes().saturating_sub(OUTPUT_BYTES_UNCOUNTED) <= soft_bytes {
@@ -48,13 +49,13 @@ pub(super) fn track_soft_limit(since: &mut Option<Instant>, client: &ConnectedCl
 }
 
 /// Returns how long the output may exceed the soft limit.
-pub(super) fn soft_limit_duration(client: &ConnectedClient, tunables: &Tunables) -> Duration {
+pub(crate) fn soft_limit_duration(client: &ConnectedClient, tunables: &Tunables) -> Duration {
     let seconds = tunables.output_limits.of(client).soft_seconds;
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0).min(u64::from(u32::MAX)))
 }
 
 /// Resolves when the output has exceeded the soft limit for too long.
-pub(super) async fn soft_limit_expired(
+pub(crate) async fn soft_limit_expired(
     since: Option<Instant>,
     client: &ConnectedClient,
     tunables: &Tunables,
