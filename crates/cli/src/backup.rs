@@ -14,13 +14,14 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use clap::Args;
 use quorate_engine::admin::Backup;
-use quorate_recovery::backup::{self, BackupError, Contents};
+use quorate_recovery::backup::{self, Contents};
+pub(crate) use quorate_replay::backup_failure;
 use serde_json::{Value, json};
 
 use crate::endpoint::{AdminArgs, Endpoint, Fallback};
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError, Download};
-use crate::progress::Progress;
+use crate::progress;
 use crate::{output, usage};
 
 /// How long a node may take to write its snapshot.
@@ -104,40 +105,6 @@ pub(crate) fn print_contents(as_json: bool, file: &Path, contents: &Contents, mo
     ));
 }
 
-pub(crate) fn backup_failure(file: &Path, error: BackupError) -> Failure {
-    if error.is_other_file() {
-        let found = identify_file(file).unwrap_or("expected a file written by `quorate backup`");
-        return Failure::new(Code::Failed, anyhow!("{} is not a Quorate backup: {found}", file.display()));
-    }
-    let code = match &error {
-        BackupError::NotAPeer(_) => Code::Usage,
-        BackupError::NotEmpty(_) | BackupError::OtherCluster { .. } => Code::Refused,
-        _ if error.is_in_use() => Code::Refused,
-        BackupError::Storage(_) | BackupError::State { .. } => Code::Failed,
-    };
-    Failure::new(code, error.into())
-}
-
-/// Recognizes a file that is not a backup by its first bytes, and returns a hint on what to do with it.
-fn identify_file(file: &Path) -> Option<&'static str> {
-    const KINDS: &[(&[u8], &str)] = &[
-        (b"REDIS", "it is a Redis RDB file; load it with `quorate import`"),
-        (b"VALKEY", "it is a Valkey RDB file; load it with `quorate import`"),
-        (b"*", "it looks like a Redis append-only file; load it with `quorate import`"),
-        (b"file ", "it looks like a Redis AOF manifest; load it with `quorate import`"),
-        (b"\x1f\x8b", "it is compressed; decompress it with gunzip"),
-        (b"\x28\xb5\x2f\xfd", "it is compressed; decompress it with unzstd"),
-        (b"\xfd7zXZ", "it is compressed; decompress it with unxz"),
-        (b"BZh", "it is compressed; decompress it with bunzip2"),
-    ];
-    let mut head = Vec::new();
-    File::open(file).ok()?.take(8).read_to_end(&mut head).ok()?;
-    if head.is_empty() {
-        return Some("it is empty");
-    }
-    KINDS.iter().find(|(begins, _)| head.starts_with(begins)).map(|(_, kind)| *kind)
-}
-
 /// Creates a backup on the first available node and downloads it. If no node can store one, streams it from memory.
 fn fetch(
     urls: &[String],
@@ -198,7 +165,7 @@ fn save(
     let cannot_write = || format!("cannot write {}", part.display());
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(part);
     let (mut file, mut buffer) = (file.with_context(cannot_write)?, vec![0; READ_BUFFER_BYTES]);
-    let mut progress = Progress::terminal_only(false);
+    let mut progress = progress::terminal_only(false);
     progress.phase("downloading", total, "bytes");
     while let count @ 1.. = read(&mut buffer)? {
         file.write_all(&buffer[..count]).with_context(cannot_write)?;

@@ -13,7 +13,7 @@ use quorate_load::{Error, Options, Pattern, Plan, Report, Sizes, Target};
 use crate::exit::{Code, Failure};
 use crate::output;
 use crate::password::PasswordArgs;
-use crate::progress::Progress;
+use crate::progress;
 use crate::servers::Servers;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
@@ -188,7 +188,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
 
 /// Runs the workload with a live status line on a terminal. Ctrl-C ends the run early, and still yields a report.
 async fn run_workload(plan: &Arc<Plan>, is_json: bool) -> Result<Report, Error> {
-    let mut progress = Progress::terminal_only(is_json);
+    let mut progress = progress::terminal_only(is_json);
     let interrupt = async {
         let _ = tokio::signal::ctrl_c().await;
     };

@@ -23,7 +23,7 @@ use crate::endpoint::{Endpoint, Fallback};
 use crate::exit::{Code, Failure};
 use crate::output;
 use crate::password::PasswordArgs;
-use crate::progress::Progress;
+use crate::progress::{self, Progress};
 use crate::servers::Servers;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
@@ -257,7 +257,7 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
     };
     let commands = args.fault.iter().map(|FaultCommand(name, line)| (name.clone(), line.clone())).collect();
     let faults = Faults { cluster, kinds: fault_kinds, commands, pause: args.pause };
-    let mut progress = Progress::plain(args.json);
+    let mut progress = progress::plain(args.json);
     quorate_chaos::run(options, faults, |live| show(live, &mut progress)).map_err(|error| {
         Failure::new(Code::Unavailable, anyhow!(error).context("cannot run the workload against the servers"))
     })

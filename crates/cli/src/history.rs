@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::endpoint::AdminArgs;
 use crate::exit::Failure;
 use crate::output;
-use crate::progress::Progress;
+use crate::progress::{self, Progress};
 use crate::replay::{self, ArchiveArgs, Moment, Source, Span, Stop, format_time};
 
 /// Without `--full`, a command is printed with at most this many arguments, each of at most so many bytes.
@@ -56,12 +56,12 @@ pub(crate) fn run(args: &HistoryArgs) -> Result<(), Failure> {
             for error in archive.timelines().flat_map(|timeline| timeline.missing()) {
                 output::note(&format!("quorate: warning: {error}\n"));
             }
-            archive.note_others(&mut Progress::new());
+            archive.note_others(&mut progress::standard());
             Box::new(archive)
         }
         None => Box::new(replay::ClusterSource::open(&args.admin)?),
     };
-    let (source, progress) = (&*source, &mut Progress::new());
+    let (source, progress) = (&*source, &mut progress::standard());
     if let Err(failure) = source.resolve(None) {
         if source.spans().is_empty() {
             return Err(failure);

@@ -7,10 +7,8 @@ use std::io::{IsTerminal, Write};
 use std::sync::mpsc;
 use std::time::Duration;
 
+pub(crate) use quorate_replay::CLEAR_LINE;
 use quorate_settings::printable;
-
-/// Returns to the start of the line and clears it. A progress line begins with this.
-pub(crate) const CLEAR_LINE: &str = "\r\x1b[K";
 
 const FINAL_ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -57,7 +57,6 @@ fn execute_again() -> std::io::Error {
 }
 
 fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result<Ending, Failure> {
-    let restore = crate::restore::at_start(&loaded.options)?;
     let options = loaded.options;
     let runtime = quorate_server::runtime(options.threads).context("cannot start the runtime")?;
     let shutdown = CancellationToken::new();
@@ -72,7 +71,6 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
         let mut hooks = Hooks {
             allocator: Some(memory::ALLOCATOR),
             log: Some(Arc::new(level)),
-            restore,
             config_file: loaded.file,
             ..Hooks::default()
         };

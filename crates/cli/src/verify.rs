@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use crate::backup::{backup_failure, print_contents};
 use crate::exit::{Code, Failure};
-use crate::progress::Progress;
+use crate::progress::{self, Progress};
 use crate::replay::{self, ArchiveArgs, ArchiveSource, Moment, Snapshot, Source, Span, Stop, format_time};
 use crate::{output, usage};
 
@@ -65,7 +65,7 @@ fn archive(source: &ArchiveSource, options: &VerifyArgs) -> Result<(), Failure> 
     let mut verifier = Verifier {
         source,
         options,
-        progress: Progress::new(),
+        progress: progress::standard(),
         counts: Counts::default(),
         problems: Vec::new(),
         computed: BTreeMap::new(),

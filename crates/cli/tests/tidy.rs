@@ -54,6 +54,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("connection", &["engine", "resp", "tls"]),
+    ("replay", &["archive", "recovery"]),
     ("migrate", &["client", "commands", "keyspace", "resp", "settings", "tls"]),
     (
         "server",
@@ -66,6 +67,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "keyspace",
             "mutations",
             "recovery",
+            "replay",
             "resp",
             "service",
             "settings",
@@ -77,8 +79,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
-            "archive", "chaos", "client", "engine", "history", "load", "migrate", "recovery", "resp",
-            "server", "settings", "tls",
+            "archive", "chaos", "client", "engine", "history", "load", "migrate", "recovery", "replay",
+            "resp", "server", "settings", "tls",
         ],
     ),
     ("conformance", &["commands", "keyspace", "resp"]),
@@ -103,7 +105,7 @@ const ALLOWED_DEPENDENTS: &[(&str, &[&str])] = &[
     ("clap", &["cli"]),
     ("clap_complete", &["cli"]),
     ("clap_mangen", &["cli"]),
-    ("anyhow", &["cli"]),
+    ("anyhow", &["cli", "replay"]),
     ("mlua", &["script"]),
     ("mlua-sys", &["lua"]),
     ("rustls", &["tls-core"]),

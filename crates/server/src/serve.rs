@@ -108,8 +108,6 @@ pub struct Hooks {
     pub reload: Arc<Notify>,
     /// Called every second with a line about the node's state, for as long as the node is live.
     pub status: Option<StatusHook>,
-    /// The source of the state with which the cluster starts if all of its nodes are blank.
-    pub restore: Option<quorate_recovery::RestoreSource>,
     /// The absolute path of the file from which the options were read, for `INFO`.
     pub config_file: Option<PathBuf>,
 }
@@ -125,7 +123,6 @@ impl Default for Hooks {
             log: None,
             reload: Arc::default(),
             status: None,
-            restore: None,
             config_file: None,
         }
     }
@@ -185,7 +182,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let all = tls.all();
     let config = NodeConfig {
         tls: tls.peers.clone(),
-        restore: hooks.restore.clone(),
+        restore: options.restore_source()?,
         allocator: hooks.allocator,
         log: hooks.log.clone(),
         migrate_targets: Some(Arc::new(Connections::default())),

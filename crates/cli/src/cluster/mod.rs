@@ -25,7 +25,7 @@ use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError};
 use crate::output;
 use crate::password::read_password_file;
-use crate::progress::Progress;
+use crate::progress;
 use crate::settings::duration;
 
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
@@ -342,7 +342,7 @@ fn call(
 
 /// Shows the nodes' lag on a terminal once a second, until the sender of `wait` is dropped.
 fn progress(client: &AdminClient, nodes: &[u64], start: Instant, wait: &mpsc::Receiver<()>) {
-    let mut progress = Progress::terminal_only(false);
+    let mut progress = progress::terminal_only(false);
     while progress.is_terminal()
         && wait.recv_timeout(Duration::from_secs(1)) == Err(mpsc::RecvTimeoutError::Timeout)
     {

@@ -40,7 +40,7 @@ impl Screen {
     pub(crate) fn new(json: bool) -> Screen {
         Screen {
             json,
-            display: crate::progress::Progress::plain(json),
+            display: crate::progress::plain(json),
             started: Instant::now(),
             shown: Instant::now(),
             before: Progress::default(),

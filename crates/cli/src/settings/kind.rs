@@ -8,12 +8,11 @@ use std::fmt::Display;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use quorate_archive::Location;
+use quorate_archive::{ClusterId, Location};
 use quorate_server::{Binds, HostPort, PeerPattern};
 use quorate_settings::{Bounds, Choice, Number, Setting};
 
 use super::error::{ValueError, invalid};
-use crate::restore::cluster_id;
 
 /// A kind of value: its placeholder in help, its parser and its formatter.
 pub(crate) trait Kind {
@@ -152,7 +151,7 @@ pub(crate) const REGION: Optional<String> =
 
 /// A moment in an archive.
 pub(crate) const MOMENT: Optional<String> = Optional(displayed("MOMENT", |text| {
-    let moment = text.parse::<crate::replay::Moment>();
+    let moment = text.parse::<quorate_replay::Moment>();
     checked(
         text,
         moment.map_err(|error| ValueError::Moment { text: text.to_owned(), reason: error.to_string() }),
@@ -161,7 +160,11 @@ pub(crate) const MOMENT: Optional<String> = Optional(displayed("MOMENT", |text| 
 
 pub(crate) const CLUSTER_ID: Optional<u128> = Optional(Text {
     placeholder: "ID",
-    read: |text| cluster_id(text).map_err(|_| invalid("cluster id", text, "32 hexadecimal digits")),
+    read: |text| {
+        text.parse::<ClusterId>()
+            .map(u128::from)
+            .map_err(|_| invalid("cluster id", text, "32 hexadecimal digits"))
+    },
     write: |id| Some(format!("{id:032x}")),
 });
 

@@ -19,7 +19,7 @@ use quorate_recovery::undo::{Plan, Scope};
 use self::report::Report;
 use crate::endpoint::AdminArgs;
 use crate::exit::{Code, Failure};
-use crate::progress::Progress;
+use crate::progress::{self, Progress};
 use crate::replay::{self, ArchiveArgs, ClusterSource, Flush, JoinedSource, Moment, Source, Stop};
 use crate::{output, usage};
 
@@ -85,7 +85,7 @@ pub(crate) fn run(args: &UndoArgs) -> Result<(), Failure> {
         return Err(usage(OTHER_HISTORY));
     }
     let cluster = ClusterSource::open(&args.admin)?;
-    let mut progress = Progress::new();
+    let mut progress = progress::standard();
     let (mut replay, mut plan, flushes) = match &args.archive {
         Some(location) => {
             let archive = args.store.open_for(location, Some(cluster.span().cluster))?;
@@ -129,7 +129,7 @@ fn build_plan(
             (Moment::Before(position), flushes)
         }
     };
-    moment.announce();
+    moment.announce(progress);
     let target =
         replay::locate(source, &moment, progress).map_err(|failure| with_archive_hint(args, failure))?;
     let mut replay = replay::load(source, target.span, target.stop, progress)?;

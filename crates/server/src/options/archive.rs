@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use quorate_archive::{Archive, Credentials, Location};
 use quorate_engine::retained::Holds;
+use quorate_recovery::RestoreSource;
+use quorate_replay::{Moment, RestoreFrom};
 
 use super::{OptionsError, ServeOptions};
 
@@ -30,6 +32,23 @@ impl ServeOptions {
             None => Credentials::Environment,
         };
         options
+    }
+
+    /// Returns the moment that `restore-to` means now.
+    ///
+    /// # Errors
+    /// The setting is invalid.
+    pub fn restore_moment(&self) -> Result<Moment, OptionsError> {
+        let moment = self.restore_to.as_deref().map_or(Ok(Moment::Latest), str::parse);
+        moment.map_err(|error| OptionsError(format!("restore-to: {error}")))
+    }
+
+    /// Returns the source that a starting node restores from if its whole cluster is blank.
+    pub(crate) fn restore_source(&self) -> Result<Option<RestoreSource>, OptionsError> {
+        let Some(from) = self.restore_from.clone() else { return Ok(None) };
+        let (options, cluster, moment) =
+            (self.archive_options(), self.restore_cluster, self.restore_moment()?);
+        Ok(Some(RestoreFrom { from, options, cluster, moment }.into_source()))
     }
 
     pub(crate) fn holds(&self) -> Holds {

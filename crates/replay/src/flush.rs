@@ -10,25 +10,28 @@ use anyhow::anyhow;
 use quorate_recovery::replay::{Cause, Data, Dataset, Observer, Position, Step, may_flush};
 use quorate_recovery::undo::Scope;
 
-use super::driver::load_any;
-use super::{Snapshot, Source, Span, for_each_entry, format_time};
-use crate::exit::Failure;
+use crate::driver::load_any;
+use crate::failure::Failure;
 use crate::progress::Progress;
+use crate::{Snapshot, Source, Span, for_each_entry, format_time};
 
 /// A request that removed keys by a flush.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Flush {
-    pub(crate) position: Position,
-    pub(crate) time_ms: u64,
+pub struct Flush {
+    /// Its place in the log.
+    pub position: Position,
+    /// The cluster time of its entry.
+    pub time_ms: u64,
     /// The node that received it.
-    pub(crate) node: Option<u32>,
+    pub node: Option<u32>,
     /// The flush, or the command of the script that called it.
-    pub(crate) command: String,
-    pub(crate) keys: u64,
+    pub command: String,
+    /// How many keys it removed.
+    pub keys: u64,
     /// The database that it flushed, or `None` for several.
-    pub(crate) db: Option<u8>,
+    pub db: Option<u8>,
     /// Whether it removed a key in the scope of the search.
-    pub(crate) is_in_scope: bool,
+    pub is_in_scope: bool,
 }
 
 impl fmt::Display for Flush {
@@ -46,7 +49,7 @@ impl fmt::Display for Flush {
 }
 
 /// Returns the last flush of a source.
-pub(super) fn last_flush<'a>(
+pub(crate) fn last_flush<'a>(
     source: &'a dyn Source,
     progress: &mut Progress,
 ) -> Result<(&'a Span, Flush), Failure> {
@@ -59,7 +62,7 @@ pub(super) fn last_flush<'a>(
 }
 
 /// Returns the error for a search in which no flush has removed `what`.
-pub(crate) fn no_flush(source: &dyn Source, what: &str) -> Failure {
+pub fn no_flush(source: &dyn Source, what: &str) -> Failure {
     let covered: Vec<_> = source.spans().iter().map(Span::to_string).collect();
     let (name, covered) = (source.name(), covered.join(", and "));
     anyhow!("found no FLUSHALL or FLUSHDB that removed {what} in {name}, which covers {covered}").into()
@@ -67,7 +70,7 @@ pub(crate) fn no_flush(source: &dyn Source, what: &str) -> Failure {
 
 /// Visits the flushes of a source, newest first. To continue, `visit` returns the cluster time back to which the search
 /// must go.
-pub(crate) fn for_each_flush<'a>(
+pub fn for_each_flush<'a>(
     source: &'a dyn Source,
     scope: &Scope,
     progress: &mut Progress,

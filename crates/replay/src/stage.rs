@@ -10,42 +10,34 @@ use anyhow::{Context, anyhow};
 use quorate_recovery::backup::Contents;
 use quorate_recovery::replay::Replay;
 use quorate_recovery::{Lineage, Stage};
-use quorate_server::ServeOptions;
 
-use super::checkpoint::Checkpoints;
-use crate::exit::{Code, Failure};
+use crate::checkpoint::Checkpoints;
+use crate::failure::{Code, Failure};
 use crate::progress::Progress;
-use crate::replay::{self, ArchiveSource, Moment, Snapshot, Span, Stop, Target};
+use crate::{ArchiveSource, Moment, Snapshot, Span, Stop, Target, driver, format_time};
 
 /// A staged state.
-pub(super) struct Restored {
-    pub(super) lineage: Lineage,
-    pub(super) contents: Contents,
+pub struct Restored {
+    /// Where the state comes from.
+    pub lineage: Lineage,
+    /// What the state holds.
+    pub contents: Contents,
     /// The cluster whose log was replayed.
-    pub(super) cluster: u128,
+    pub cluster: u128,
     /// The moment as a position in that log. Its relatives have other entries at the same positions.
-    pub(super) exact: Moment,
+    pub exact: Moment,
     /// Whether the replay started from a checkpoint.
-    pub(super) is_resumed: bool,
+    pub is_resumed: bool,
 }
 
-pub(super) fn open(
-    location: &str,
-    options: &ServeOptions,
-    cluster: Option<u128>,
-    moment: &Moment,
-) -> Result<ArchiveSource, Failure> {
-    let location = location.parse().map_err(replay::archive_failure)?;
-    ArchiveSource::open(&location, &options.archive_options(), cluster, moment)
-}
-
-pub(super) fn stage(
+/// Replays an archive to a moment, and stages the result.
+pub fn stage_archive(
     source: &ArchiveSource,
     moment: &Moment,
     stage: &Stage,
     progress: &mut Progress,
 ) -> Result<Restored, Failure> {
-    let Target { span, stop, flush } = replay::locate(source, moment, progress)?;
+    let Target { span, stop, flush } = driver::locate(source, moment, progress)?;
     if moment.stop().is_none() {
         source.note_others(progress);
     }
@@ -62,7 +54,7 @@ pub(super) fn stage(
     let mut save = |state: &Replay, is_last: bool, progress: &mut Progress| {
         checkpoints.save_if_due(state, is_last, progress)
     };
-    replay::advance_with_checkpoints(source, span, &mut state, stop, None, &mut save, progress)?;
+    driver::advance_with_checkpoints(source, span, &mut state, stop, None, &mut save, progress)?;
     let index =
         state.last().map(|last| last.index).ok_or_else(|| anyhow!("{stop} precedes the first entry"))?;
 
@@ -82,6 +74,13 @@ pub(super) fn stage(
     Ok(Restored { lineage, contents, cluster: span.cluster, exact, is_resumed })
 }
 
+/// Describes a staged state in one line.
+pub fn summary(lineage: Lineage, contents: &Contents) -> String {
+    let keys = contents.state.map_or(0, |counts| counts.keys);
+    let parent = lineage.parent.map(|parent| format!(" of cluster {parent:032x}")).unwrap_or_default();
+    format!("restored {keys} keys{parent} as of {}, {lineage}", format_time(lineage.time_ms))
+}
+
 /// Loads the newest intact snapshot before a stop, or the empty state.
 fn load_base(
     source: &ArchiveSource,
@@ -91,7 +90,7 @@ fn load_base(
     progress: &mut Progress,
 ) -> Result<Replay, Failure> {
     let Some((newest, older)) = span.snapshots_before(stop).split_last() else {
-        return replay::load(source, span, stop, progress);
+        return driver::load(source, span, stop, progress);
     };
     let loaded = source
         .download(span, newest, download, progress)
@@ -99,18 +98,18 @@ fn load_base(
     match loaded {
         Err(failure) if failure.code != Code::Unavailable && (span.from_empty || !older.is_empty()) => {
             progress.note(&format!("warning: skipping an unusable snapshot: {failure}"));
-            replay::load(source, &Span { snapshots: older.to_vec(), ..span.clone() }, stop, progress)
+            driver::load(source, &Span { snapshots: older.to_vec(), ..span.clone() }, stop, progress)
         }
         loaded => loaded,
     }
 }
 
 /// Loads a local snapshot file.
-pub(super) fn load_file(
+pub(crate) fn load_file(
     file: &Path,
     snapshot: &Snapshot,
     progress: &mut Progress,
 ) -> Result<Replay, Failure> {
     let input = File::open(file).with_context(|| format!("cannot read {}", file.display()))?;
-    replay::load_from(Box::new(BufReader::new(input)), &file.display().to_string(), snapshot, progress)
+    driver::load_from(Box::new(BufReader::new(input)), &file.display().to_string(), snapshot, progress)
 }

@@ -1,25 +1,22 @@
-//! `quorate restore`, and the source of the setting `restore-from`.
+//! `quorate restore`.
 //!
-//! Both stage a state in an empty data directory, from which the node forms a new cluster ([`quorate_recovery::Stage`]).
+//! It stages a state in an empty data directory, from which the node forms a new cluster ([`quorate_recovery::Stage`]).
 //! Only `quorate restore FILE` without `--stage` writes a complete node.
 
-mod archive;
-mod checkpoint;
-
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
 use quorate_archive::ClusterId;
 use quorate_recovery::backup::Contents;
-use quorate_recovery::{Lineage, Restore, RestoreReport, RestoreSource, Stage};
+use quorate_recovery::{Lineage, Restore, Stage};
+use quorate_replay::{ArchiveSource, stage_archive, summary};
 use quorate_server::{LogEngine, ServeOptions};
 use serde_json::{Value, json};
 
 use crate::backup::{backup_failure, print_contents};
 use crate::exit::Failure;
-use crate::progress::Progress;
+use crate::progress;
 use crate::replay::{Moment, format_time, is_archive};
 use crate::settings::{ServeArgs, environment, load};
 use crate::{output, usage};
@@ -63,7 +60,7 @@ pub(crate) struct RestoreArgs {
     node: ServeArgs,
 }
 
-pub(crate) fn cluster_id(text: &str) -> anyhow::Result<u128> {
+fn cluster_id(text: &str) -> anyhow::Result<u128> {
     text.parse::<ClusterId>().ok().map(u128::from).context("expected a cluster id of 32 hexadecimal digits")
 }
 
@@ -98,14 +95,20 @@ fn now_ms() -> u64 {
 }
 
 fn from_archive(args: &RestoreArgs, location: &str, options: &ServeOptions) -> Result<(), Failure> {
-    let moment = args.to.clone().map_or_else(|| configured_moment(options), Ok)?;
-    moment.announce();
+    let moment = args.to.clone().map_or_else(|| options.restore_moment(), Ok).map_err(usage)?;
+    let mut progress = progress::standard();
+    moment.announce(&mut progress);
     let stage = open_stage(args, options)?;
-    let source = archive::open(location, options, args.cluster.or(options.restore_cluster), &moment)?;
+    let source = ArchiveSource::open(
+        location,
+        &options.archive_options(),
+        args.cluster.or(options.restore_cluster),
+        &moment,
+    )?;
     if source.is_empty() {
         return Err(anyhow!("the archive holds no backup; expected the value of the setting archive").into());
     }
-    let restored = archive::stage(&source, &moment, &stage, &mut Progress::new())?;
+    let restored = stage_archive(&source, &moment, &stage, &mut progress)?;
     let more = json!({ "moment": restored.exact.to_string(), "resumed": restored.is_resumed });
     print_staged(args, options, restored.lineage, &restored.contents, more);
     if !args.json {
@@ -158,12 +161,6 @@ fn print_staged(
     ));
 }
 
-fn summary(lineage: Lineage, contents: &Contents) -> String {
-    let keys = contents.state.map_or(0, |counts| counts.keys);
-    let parent = lineage.parent.map(|parent| format!(" of cluster {parent:032x}")).unwrap_or_default();
-    format!("restored {keys} keys{parent} as of {}, {lineage}", format_time(lineage.time_ms))
-}
-
 /// Writes the data directory of a member of a new cluster, whose id the operator passes on.
 fn write_node(args: &RestoreArgs, options: &ServeOptions) -> Result<(), Failure> {
     let Some(number) = options.node.filter(|_| options.join.is_empty() && !options.peers.is_empty()) else {
@@ -203,54 +200,4 @@ fn write_node(args: &RestoreArgs, options: &ServeOptions) -> Result<(), Failure>
         }
     }
     Ok(())
-}
-
-fn configured_moment(options: &ServeOptions) -> Result<Moment, Failure> {
-    Ok(options.restore_to.as_deref().map_or(Ok(Moment::Latest), str::parse).context("restore-to")?)
-}
-
-/// Returns the source that a starting node restores from if its whole cluster is blank.
-pub(crate) fn at_start(options: &ServeOptions) -> Result<Option<RestoreSource>, Failure> {
-    let Some(from) = options.restore_from.clone() else { return Ok(None) };
-    // A relative time is fixed now, so that a retry restores the same moment.
-    let (moment, options) = (configured_moment(options)?, options.clone());
-    Ok(Some(Arc::new(move |stage, report| {
-        stage_at_start(&from, &moment, &options, stage, &report).map_err(|failure| failure.to_string().into())
-    })))
-}
-
-fn stage_at_start(
-    from: &str,
-    moment: &Moment,
-    options: &ServeOptions,
-    stage: &Stage,
-    report: &RestoreReport,
-) -> Result<Option<Lineage>, Failure> {
-    let file = Path::new(from);
-    let is_whole = *moment == Moment::Latest && options.restore_cluster.is_none();
-    let (lineage, contents) = if file.is_file() {
-        if !is_whole {
-            return Err(usage(format!(
-                "restore-to and restore-cluster apply only to an archive, and {from} is a file"
-            )));
-        }
-        report(format!("all nodes are empty; restoring the backup file {from}"));
-        stage.stage_backup(file).map_err(|error| backup_failure(file, error))?
-    } else {
-        let source = archive::open(from, options, options.restore_cluster, moment)?;
-        if source.is_empty() {
-            // An operator who names a moment or a cluster expects data.
-            return match is_whole {
-                true => Ok(None),
-                false => {
-                    Err(anyhow!("restore-to or restore-cluster is set, but the archive is empty").into())
-                }
-            };
-        }
-        report(format!("all nodes are empty; restoring the archive to {moment}"));
-        let restored = archive::stage(&source, moment, stage, &mut Progress::reporting_to(report.clone()))?;
-        (restored.lineage, restored.contents)
-    };
-    report(summary(lineage, &contents));
-    Ok(Some(lineage))
 }

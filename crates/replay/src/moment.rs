@@ -9,10 +9,10 @@ use std::str::FromStr;
 use jiff::Timestamp;
 use jiff::civil;
 use jiff::tz::{Offset, TimeZone};
+use quorate_archive::ClusterId;
 use quorate_recovery::replay::Position;
 
-use super::Stop;
-use crate::output;
+use crate::{Progress, Stop};
 
 const DURATION_UNITS: [(&[&str], u64); 5] = [
     (&["s", "sec", "secs", "second", "seconds"], 1_000),
@@ -24,7 +24,7 @@ const DURATION_UNITS: [(&[&str], u64); 5] = [
 
 /// A point in a cluster's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Moment {
+pub enum Moment {
     /// After the last entry.
     Latest,
     /// After the last entry with at most this cluster time.
@@ -41,9 +41,9 @@ pub(crate) enum Moment {
 
 /// A time that a user gave.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Time {
+pub struct Time {
     /// Milliseconds since the Unix epoch.
-    pub(crate) ms: u64,
+    pub ms: u64,
     text: String,
     /// The time in the zone that was given or assumed.
     reading: String,
@@ -53,26 +53,30 @@ pub(crate) struct Time {
 
 /// Why a text is not a moment.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum InvalidMoment {
+pub enum InvalidMoment {
+    /// It has no known form.
     #[error(
         "expected a time such as \"2026-03-14 15:09:26\", \"15:09 UTC\", \"yesterday 15:09\" or \"10m ago\"; or \
          @UNIX_SECONDS, entry:INDEX, before:POSITION, before-flush or latest"
     )]
     Syntax,
+    /// It is out of range.
     #[error("the date or time does not exist, or is before 1970")]
     Range,
+    /// Its zone is unknown.
     #[error(
         "unknown time zone {0:?}: expected UTC, an offset such as +01:00, or a name from this host's time zone \
          database, such as Europe/Berlin"
     )]
     Zone(String),
+    /// It is not exactly one instant in this zone.
     #[error("daylight saving time skips or repeats this time in {0}; add an offset such as +01:00")]
     Ambiguous(String),
 }
 
 impl Moment {
     /// Returns where a replay stops, unless that depends on the source.
-    pub(crate) fn stop(&self) -> Option<Stop> {
+    pub fn stop(&self) -> Option<Stop> {
         match self {
             Moment::Latest | Moment::BeforeLastFlush => None,
             Moment::Time(time) => Some(Stop::Time(time.ms)),
@@ -82,15 +86,15 @@ impl Moment {
         }
     }
 
-    /// Prints how a time was read.
-    pub(crate) fn announce(&self) {
+    /// Shows how a time was read.
+    pub fn announce(&self, progress: &mut Progress) {
         if let Some(reading) = self.reading() {
-            output::note(&format!("quorate: {reading}\n"));
+            progress.note(&reading);
         }
     }
 
     /// Describes how a time was read, with the zone that was assumed.
-    pub(crate) fn reading(&self) -> Option<String> {
+    pub fn reading(&self) -> Option<String> {
         let Moment::Time(Time { text, reading, assumed_zone, .. }) = self else { return None };
         let zone = assumed_zone.as_ref().map(|zone| format!(", assuming this host's time zone, {zone}"));
         Some(format!("{text:?} means {reading}{}", zone.unwrap_or_default()))
@@ -100,7 +104,7 @@ impl Moment {
         let text = text.trim();
         let lower = text.to_ascii_lowercase();
         if let Some((place, cluster)) = lower.split_once('@').filter(|(place, _)| !place.is_empty()) {
-            let cluster = crate::restore::cluster_id(cluster).map_err(|_| InvalidMoment::Syntax)?;
+            let cluster = cluster.parse::<ClusterId>().map(u128::from).map_err(|_| InvalidMoment::Syntax)?;
             return match Moment::parse(place, now, local)? {
                 place @ (Moment::Entry(_) | Moment::Before(_)) => Ok(Moment::In(cluster, Box::new(place))),
                 _ => Err(InvalidMoment::Syntax),
@@ -160,7 +164,7 @@ impl fmt::Display for Moment {
 }
 
 /// Formats a cluster time in this host's zone. The text is a valid [`Moment`].
-pub(crate) fn format_time(ms: u64) -> String {
+pub fn format_time(ms: u64) -> String {
     format_in(ms, &local_zone())
 }
 

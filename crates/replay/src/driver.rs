@@ -6,22 +6,24 @@ use std::ops::{ControlFlow, RangeInclusive};
 use anyhow::anyhow;
 use quorate_recovery::replay::{Entry, Observer, Replay, entry_time_ms};
 
-use super::flush::{Flush, last_flush};
-use super::{Moment, Snapshot, Source, Span, Stop, format_time};
-use crate::exit::{Code, Failure};
+use crate::failure::{Code, Failure};
+use crate::flush::{Flush, last_flush};
 use crate::progress::Progress;
+use crate::{Moment, Snapshot, Source, Span, Stop, format_time};
 
 /// The place of a [`Moment`] in a source.
 #[derive(Debug)]
-pub(crate) struct Target<'a> {
-    pub(crate) span: &'a Span,
-    pub(crate) stop: Stop,
+pub struct Target<'a> {
+    /// The span that has the moment.
+    pub span: &'a Span,
+    /// Where a replay of that span stops.
+    pub stop: Stop,
     /// The flush that follows the stop, for [`Moment::BeforeLastFlush`].
-    pub(crate) flush: Option<Flush>,
+    pub flush: Option<Flush>,
 }
 
 /// Finds a moment. The error for a moment that the source lacks names the moments that it has.
-pub(crate) fn locate<'a>(
+pub fn locate<'a>(
     source: &'a dyn Source,
     moment: &Moment,
     progress: &mut Progress,
@@ -50,14 +52,14 @@ pub(crate) fn locate<'a>(
 
 /// Returns the spans from a moment on, and the moment's stop in the first. A time may precede the history or fall into
 /// a gap; the first span then starts after it, and there is no stop.
-pub(crate) fn spans_since<'a>(
+pub fn spans_since<'a>(
     source: &'a dyn Source,
     since: Option<&Moment>,
     progress: &mut Progress,
 ) -> Result<(&'a [Span], Option<Stop>), Failure> {
     let spans = source.spans();
     let Some(since) = since else { return Ok((spans, None)) };
-    since.announce();
+    since.announce(progress);
     if let Moment::Time(time) = since {
         let stop = Stop::Time(time.ms);
         let first = spans.iter().position(|span| span.reaches(stop)).unwrap_or(spans.len().saturating_sub(1));
@@ -72,7 +74,7 @@ pub(crate) fn spans_since<'a>(
 }
 
 /// Loads the newest intact snapshot before a stop, or returns the empty state.
-pub(crate) fn load(
+pub fn load(
     source: &dyn Source,
     span: &Span,
     stop: Stop,
@@ -82,11 +84,7 @@ pub(crate) fn load(
 }
 
 /// Loads the earliest intact state of a span.
-pub(crate) fn load_oldest(
-    source: &dyn Source,
-    span: &Span,
-    progress: &mut Progress,
-) -> Result<Replay, Failure> {
+pub fn load_oldest(source: &dyn Source, span: &Span, progress: &mut Progress) -> Result<Replay, Failure> {
     if span.from_empty {
         Ok(Replay::empty())
     } else {
@@ -95,7 +93,7 @@ pub(crate) fn load_oldest(
 }
 
 /// Loads the first intact one of these snapshots. The last resort is the empty state.
-pub(super) fn load_any<'a>(
+pub(crate) fn load_any<'a>(
     source: &dyn Source,
     span: &Span,
     snapshots: impl Iterator<Item = &'a Snapshot>,
@@ -119,7 +117,7 @@ pub(super) fn load_any<'a>(
 }
 
 /// Loads one snapshot.
-pub(crate) fn load_snapshot(
+pub fn load_snapshot(
     source: &dyn Source,
     span: &Span,
     snapshot: &Snapshot,
@@ -130,7 +128,7 @@ pub(crate) fn load_snapshot(
 }
 
 /// Loads a snapshot from its open file.
-pub(crate) fn load_from(
+pub fn load_from(
     input: Box<dyn Read + '_>,
     name: &str,
     snapshot: &Snapshot,
@@ -150,7 +148,7 @@ pub(crate) fn load_from(
 }
 
 /// Classifies an error of [`Source::open_snapshot`]'s reader.
-pub(crate) fn read_failure(error: io::Error) -> Failure {
+pub fn read_failure(error: io::Error) -> Failure {
     let code = if error.kind() == io::ErrorKind::InvalidData { Code::Failed } else { Code::Unavailable };
     Failure::new(code, error.into())
 }
@@ -176,7 +174,7 @@ impl Read for SnapshotFile<'_, '_> {
 }
 
 /// Applies the entries up to a stop. An observer does not see the entry of a [`Stop::Before`].
-pub(crate) fn advance(
+pub fn advance(
     source: &dyn Source,
     span: &Span,
     replay: &mut Replay,
@@ -188,7 +186,7 @@ pub(crate) fn advance(
 }
 
 /// Like [`advance`]. `checkpoint` sees the state between entries, and once more, with `true`, if the source fails.
-pub(crate) fn advance_with_checkpoints(
+pub fn advance_with_checkpoints(
     source: &dyn Source,
     span: &Span,
     replay: &mut Replay,
@@ -243,7 +241,7 @@ pub(crate) fn advance_with_checkpoints(
 }
 
 /// Visits consecutive entries of a span.
-pub(crate) fn for_each_entry(
+pub fn for_each_entry(
     source: &dyn Source,
     span: &Span,
     indexes: RangeInclusive<u64>,

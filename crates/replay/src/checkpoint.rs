@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 
 use quorate_recovery::replay::Replay;
 
-use super::archive::load_file;
 use crate::progress::Progress;
-use crate::replay::{Snapshot, Span, Stop};
+use crate::stage::load_file;
+use crate::{Snapshot, Span, Stop};
 
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 /// The replay runs at least this many times as long as a checkpoint takes.
 const REPLAY_FACTOR: u32 = 10;
 
 /// The checkpoint of one cluster in a work directory.
-pub(super) struct Checkpoints {
+pub(crate) struct Checkpoints {
     file: PathBuf,
     scratch: PathBuf,
     /// The downloaded snapshot, which the first checkpoint makes obsolete.
@@ -29,7 +29,7 @@ pub(super) struct Checkpoints {
 }
 
 impl Checkpoints {
-    pub(super) fn new(work: &Path, cluster: u128, download: &Path) -> Self {
+    pub(crate) fn new(work: &Path, cluster: u128, download: &Path) -> Self {
         Self {
             file: work.join(format!("checkpoint-{cluster:032x}")),
             scratch: work.join("scratch"),
@@ -40,7 +40,7 @@ impl Checkpoints {
     }
 
     /// Loads the checkpoint, if it precedes the stop and the span has no later snapshot to start from.
-    pub(super) fn load(&self, span: &Span, stop: Stop, progress: &mut Progress) -> Option<Replay> {
+    pub(crate) fn load(&self, span: &Span, stop: Stop, progress: &mut Progress) -> Option<Replay> {
         let found = quorate_recovery::backup::verify(&self.file, true).ok()?;
         let checkpoint =
             Snapshot { id: found.id, index: found.index, time_ms: found.time_ms, bytes: found.bytes };
@@ -55,12 +55,12 @@ impl Checkpoints {
     }
 
     /// Starts the interval at the state from which the replay begins.
-    pub(super) fn start_at(&mut self, state: &Replay) {
+    pub(crate) fn start_at(&mut self, state: &Replay) {
         (self.next_index, self.due) = (state.next_index(), Instant::now() + CHECKPOINT_INTERVAL);
     }
 
     /// Writes a checkpoint if the interval has passed, or if the replay cannot continue (`is_last`).
-    pub(super) fn save_if_due(&mut self, state: &Replay, is_last: bool, progress: &mut Progress) {
+    pub(crate) fn save_if_due(&mut self, state: &Replay, is_last: bool, progress: &mut Progress) {
         let began = Instant::now();
         if state.next_index() == self.next_index || (began < self.due && !is_last) {
             return;

@@ -6,14 +6,14 @@ use std::io::Read;
 use anyhow::anyhow;
 use quorate_recovery::replay::{Entry, Position};
 
-use super::format_time;
-use crate::exit::Failure;
+use crate::failure::Failure;
+use crate::format_time;
 
 /// A source of a cluster's history.
 ///
-/// A failure with [`crate::exit::Code::Unavailable`] means that the source could not be reached. Any other means that a
+/// A failure with [`crate::Code::Unavailable`] means that the source could not be reached. Any other means that a
 /// file is corrupt or missing, and names it.
-pub(crate) trait Source {
+pub trait Source {
     /// Returns the source's name for messages.
     fn name(&self) -> String;
 
@@ -61,26 +61,27 @@ pub(crate) trait Source {
 /// An uninterrupted part of a history: from each of its snapshots, the log continues to the last entry. A gap or a
 /// restore starts a new span.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Span {
-    pub(crate) cluster: u128,
+pub struct Span {
+    /// The id of the cluster whose log it is.
+    pub cluster: u128,
     /// Whether the log starts at entry 0, so that a replay needs no snapshot.
-    pub(crate) from_empty: bool,
+    pub from_empty: bool,
     /// Oldest first.
-    pub(crate) snapshots: Vec<Snapshot>,
+    pub snapshots: Vec<Snapshot>,
     /// The index of the last entry.
-    pub(crate) last: u64,
+    pub last: u64,
     /// The cluster time up to which the span is complete.
-    pub(crate) end_ms: u64,
+    pub end_ms: u64,
 }
 
 impl Span {
     /// Returns the first entry that can be replayed, or `None` if there is no state to start from.
-    pub(crate) fn first_index(&self) -> Option<u64> {
+    pub fn first_index(&self) -> Option<u64> {
         if self.from_empty { Some(0) } else { Some(self.snapshots.first()?.index + 1) }
     }
 
     /// Returns the snapshots from which a replay reaches a stop.
-    pub(crate) fn snapshots_before(&self, stop: Stop) -> &[Snapshot] {
+    pub fn snapshots_before(&self, stop: Stop) -> &[Snapshot] {
         let precedes = |snapshot: &Snapshot| match stop {
             Stop::Time(time_ms) => snapshot.time_ms <= time_ms,
             Stop::After(index) => snapshot.index <= index,
@@ -89,11 +90,13 @@ impl Span {
         &self.snapshots[..self.snapshots.partition_point(precedes)]
     }
 
-    pub(super) fn starts_before(&self, stop: Stop) -> bool {
+    /// Returns whether the span has a state to start from before a stop.
+    pub fn starts_before(&self, stop: Stop) -> bool {
         self.from_empty || !self.snapshots_before(stop).is_empty()
     }
 
-    pub(super) fn reaches(&self, stop: Stop) -> bool {
+    /// Returns whether the span's log extends to a stop.
+    pub fn reaches(&self, stop: Stop) -> bool {
         match stop {
             Stop::Time(time_ms) => time_ms <= self.end_ms,
             Stop::After(index) | Stop::Before(Position { index, .. }) => index <= self.last,
@@ -113,13 +116,15 @@ impl fmt::Display for Span {
 
 /// A snapshot in a source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Snapshot {
-    pub(crate) id: String,
+pub struct Snapshot {
+    /// Its name in the source.
+    pub id: String,
     /// The last entry that it includes.
-    pub(crate) index: u64,
-    pub(crate) time_ms: u64,
+    pub index: u64,
+    /// The cluster time of that entry.
+    pub time_ms: u64,
     /// The size of the file, or 0 if it is unknown.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
 }
 
 impl fmt::Display for Snapshot {
@@ -130,7 +135,7 @@ impl fmt::Display for Snapshot {
 
 /// The point at which a replay stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stop {
+pub enum Stop {
     /// Before the first entry with a later cluster time.
     Time(u64),
     /// After this entry.
