@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::exit::{Code, Failure, in_one_line};
-use crate::settings::{Loaded, ServeArgs, environment, load};
+use crate::settings::{Loaded, ServeArgs, environment, load, unknown_env};
 use crate::{logging, memory, output, systemd, usage};
 
 /// Runs a node until it is stopped.
@@ -25,7 +25,7 @@ pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
     }
     options.check_cluster().and_then(|()| options.check()).map_err(usage)?;
     let (log_writer, level) = logging::start(options)?;
-    for name in &loaded.unknown_env {
+    for name in unknown_env(&environment()) {
         tracing::warn!(name, "ignoring an environment variable that is not a known setting");
     }
     let result = serve(loaded, level, args.stop_with_stdin);

@@ -20,6 +20,7 @@ mod secret_file;
 mod sentinel;
 mod serve;
 pub mod services;
+pub mod settings;
 mod targets;
 mod task_group;
 #[cfg(test)]

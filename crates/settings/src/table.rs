@@ -7,7 +7,7 @@
 //!
 //! - A [`FilePath`] has its [`FileContents`](crate::FileContents) in place of bounds.
 //! - `field: Type` is the setting's field in `quorate_server::ServeOptions`.
-//! - `as KIND` names its parser in `crates/cli/src/settings/kind.rs`. Numbers, switches and choices need none.
+//! - `as KIND` names its parser in `crates/server/src/settings/kind.rs`. Numbers, switches and choices need none.
 //! - `engine` also makes it a field of [`EngineSettings`], which `quorate-engine` and `quorate-raft` read.
 
 use crate::FileContents::{NoSecret, OtherSecret, Password, Tokens};

@@ -5,7 +5,7 @@ use quorate_testkit::compat::{keep_all, lines};
 
 use crate::Cli;
 use crate::exit::Code;
-use crate::settings::{Field, SETTINGS};
+use crate::settings::{Field, SETTINGS, set};
 
 #[test]
 fn released_subcommands_and_flags_still_exist() {
@@ -121,7 +121,7 @@ fn released_node_settings_still_exist() {
         lines.push(format!("{name}: in the environment {}", setting.env()));
         let shown = |text: &str| {
             let mut settings = quorate_server::ServeOptions::default();
-            (setting.set)(&mut settings, text).ok()?;
+            set(setting, &mut settings, text).ok()?;
             Some((setting.show)(&settings).map_or_else(|| "unset".to_owned(), |shown| format!("{shown:?}")))
         };
         if shown(VALUES[0]).is_some() {

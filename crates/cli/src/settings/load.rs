@@ -1,35 +1,20 @@
 //! Loads the settings in layers: flags override the environment, which overrides the file.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_server::ServeOptions;
+use quorate_server::settings::LoadError;
 
-use super::error::{Cause, LoadError};
-use super::{Field, SETTINGS, ServeArgs, redis, service_links};
-
-/// The settings and where each comes from.
-#[derive(Debug, Default)]
-pub(crate) struct Loaded {
-    pub(crate) options: ServeOptions,
-    /// The absolute path of the configuration file, if there is one.
-    pub(crate) file: Option<PathBuf>,
-    origins: BTreeMap<&'static str, String>,
-    /// `QUORATE_*` variables that name no setting, for a warning.
-    pub(crate) unknown_env: Vec<String>,
-}
+use super::{Loaded, SETTINGS, ServeArgs, service_links, set};
 
 /// `QUORATE_*` variables that other parts of the binary read.
 const OTHER_ENV: [&str; 5] =
     ["QUORATE_CONFIG", "QUORATE_URL", "QUORATE_TOKEN_FILE", "QUORATE_CACERT", "QUORATE_PASSWORD"];
 
-/// Bounds the memory that a wrong path, such as a device, can consume.
-const FILE_BYTES_MAX: u64 = 1 << 20;
-
 /// Applies the file, the environment and the flags to the defaults.
 pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<Loaded, LoadError> {
-    let mut loaded = Loaded { unknown_env: unknown_env(env), ..Loaded::default() };
+    let mut loaded = Loaded::new(set);
     let from_env = env.get("QUORATE_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from);
     if let Some(path) = args.config.clone().or(from_env) {
         loaded.apply_file(&path)?;
@@ -44,23 +29,18 @@ pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<L
             loaded.apply(setting, text, &format!("--{}", setting.name))?;
         }
     }
-    if !loaded.origins.contains_key("roles") {
-        loaded.options.roles = loaded.options.default_roles();
-    }
-    if loaded.options.node.is_none() {
-        loaded.options.derive_node();
-        loaded.origins.insert("node", "this host's name or address".to_owned());
-    }
+    loaded.derive_defaults();
     Ok(loaded)
 }
 
 /// Returns the settings in the text of a file, without the environment. `name` stands for the file in errors.
 pub(crate) fn parse_file(name: &str, text: &str) -> Result<ServeOptions, LoadError> {
-    let mut loaded = Loaded::default();
+    let mut loaded = Loaded::new(set);
     loaded.apply_text(name, text).map(|()| loaded.options)
 }
 
-fn unknown_env(env: &BTreeMap<String, String>) -> Vec<String> {
+/// Returns the `QUORATE_*` variables that name no setting, for a warning.
+pub(crate) fn unknown_env(env: &BTreeMap<String, String>) -> Vec<String> {
     let known = |name: &str| OTHER_ENV.contains(&name) || SETTINGS.iter().any(|s| s.env() == name);
     let ours = env
         .iter()
@@ -68,116 +48,21 @@ fn unknown_env(env: &BTreeMap<String, String>) -> Vec<String> {
     ours.map(|(name, _)| name).filter(|name| !known(name)).cloned().collect()
 }
 
-impl Loaded {
-    fn apply(&mut self, setting: &'static Field, text: &str, origin: &str) -> Result<(), LoadError> {
-        (setting.set)(&mut self.options, text).map_err(|error| Cause::Value(error).at(origin))?;
-        self.origins.insert(setting.name, origin.to_owned());
-        Ok(())
-    }
-
-    fn apply_file(&mut self, path: &Path) -> Result<(), LoadError> {
-        let at = path.display().to_string();
-        let bytes =
-            quorate_tls::read_text(path, FILE_BYTES_MAX).map_err(|error| Cause::Read(error).at(&at))?;
-        let file = String::from_utf8(bytes).map_err(|_| Cause::NotUtf8.at(&at))?;
-        // As in Redis, symbolic links stay: the target of a mounted file changes with each update.
-        self.file = Some(std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
-        self.apply_text(&at, &file)
-    }
-
-    fn apply_text(&mut self, at: &str, file: &str) -> Result<(), LoadError> {
-        let table: toml::Table = file.parse().map_err(|error| syntax_error(file, &error).at(at))?;
-        for (name, value) in table {
-            let origin = match line_of(file, &name) {
-                Some(line) => format!("{at}, line {line}: {name}"),
-                None => format!("{at}: {name}"),
-            };
-            let setting =
-                SETTINGS.iter().find(|s| s.name == name).ok_or_else(|| unknown(&name).at(&origin))?;
-            let text = octal_digits(file, &name).or_else(|| toml_text(&value));
-            let text = text.ok_or_else(|| Cause::TomlType(value.type_str()).at(&origin))?;
-            self.apply(setting, &text, &origin)?;
-        }
-        Ok(())
-    }
-
-    /// Formats all settings as an equivalent TOML file, with their sources as comments.
-    pub(crate) fn to_toml(&self) -> String {
-        let mut text = String::new();
-        for setting in SETTINGS {
-            let origin = self.origins.get(setting.name).map_or("default", String::as_str);
-            let _ = match (setting.show)(&self.options) {
-                Some(value) => writeln!(text, "{} = {} # {origin}", setting.name, toml::Value::String(value)),
-                None => writeln!(text, "# {} is not set", setting.name),
-            };
-        }
-        text
-    }
-}
-
-/// Describes a TOML syntax error, with its line number.
-fn syntax_error(text: &str, error: &toml::de::Error) -> Cause {
-    if redis::is_redis_conf(text) {
-        return Cause::RedisConf;
-    }
-    let before = error.span().and_then(|span| text.get(..span.start));
-    let line = before.map_or(1, |before| before.matches('\n').count() + 1);
-    Cause::Syntax { line, message: error.message().replace('\n', ", ") }
-}
-
-/// Returns the digits of `unixsocketperm = 0o660`. Its decimal value, 432, would be read as other permissions.
-fn octal_digits(file: &str, name: &str) -> Option<String> {
-    let table =
-        (name == quorate_settings::UNIXSOCKETPERM.name).then(|| toml::de::DeTable::parse(file))?.ok()?;
-    let number = table.get_ref().get(name)?.get_ref().as_integer()?;
-    (number.radix() == 8).then(|| number.as_str().to_owned())
-}
-
-pub(crate) fn toml_text(value: &toml::Value) -> Option<String> {
-    match value {
-        toml::Value::String(text) => Some(text.clone()),
-        toml::Value::Integer(number) => Some(number.to_string()),
-        toml::Value::Boolean(flag) => Some(if *flag { "yes" } else { "no" }.to_owned()),
-        toml::Value::Array(items) => Some(items.iter().map(toml_text).collect::<Option<Vec<_>>>()?.join(",")),
-        toml::Value::Table(table) => {
-            let pair = |(key, value): (&String, &toml::Value)| Some(format!("{key}={}", value.as_str()?));
-            Some(table.iter().map(pair).collect::<Option<Vec<_>>>()?.join(","))
-        }
-        toml::Value::Float(_) | toml::Value::Datetime(_) => None,
-    }
-}
-
-/// Returns the 1-based number of the line that defines a setting.
-fn line_of(file: &str, name: &str) -> Option<usize> {
-    let is_key = |line: &str| {
-        let key = line.trim_start().trim_start_matches('[').split(['=', ']', '.']).next().unwrap_or(line);
-        key.trim().trim_matches(['"', '\'']) == name
-    };
-    file.lines().position(is_key).map(|index| index + 1)
-}
-
-fn unknown(name: &str) -> Cause {
-    if let Some(advice) = redis::advice(name) {
-        return Cause::RedisDirective(advice);
-    }
-    let spelled = name.to_lowercase().replace('_', "-");
-    let nearest = SETTINGS.iter().map(|s| (strsim::levenshtein(s.name, &spelled), s.name)).min();
-    match nearest {
-        Some((distance, near)) if distance <= 3 => Cause::Misspelled(near),
-        _ => Cause::Unknown,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use clap::Parser;
 
     use super::*;
+    use crate::settings::Field;
 
     #[derive(Parser)]
     struct Cli {
         #[command(flatten)]
         serve: ServeArgs,
+    }
+
+    fn variables(env: &[(&str, &str)]) -> BTreeMap<String, String> {
+        env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
     fn check(file: Option<&str>, env: &[(&str, &str)], flags: &[&str]) -> Result<Loaded, String> {
@@ -190,8 +75,7 @@ mod tests {
         }
         line.extend(flags.iter().map(|f| (*f).to_owned()));
         let args = Cli::try_parse_from(line).map_err(|e| e.to_string())?.serve;
-        load(&args, &env.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
-            .map_err(|e| e.to_string())
+        load(&args, &variables(env)).map_err(|e| e.to_string())
     }
 
     #[test]
@@ -239,7 +123,7 @@ mod tests {
         for setting in SETTINGS {
             let Some(shown) = setting.default() else { continue };
             let mut options = ServeOptions::default();
-            (setting.set)(&mut options, &shown).expect(setting.name);
+            set(setting, &mut options, &shown).expect(setting.name);
             assert_eq!(options, ServeOptions::default(), "{}", setting.name);
         }
         let names: std::collections::BTreeSet<_> = SETTINGS.iter().map(|s| s.name).collect();
@@ -251,7 +135,7 @@ mod tests {
         let loopback = ["--node", "1", "--peers", "1=127.0.0.1:1", "--peer-bind", "127.0.0.1:1"];
         let range_error = |setting: &Field, text: &str| {
             let mut options = check(None, &[], &loopback).expect("loads").options;
-            (setting.set)(&mut options, text).expect(setting.name);
+            set(setting, &mut options, text).expect(setting.name);
             options.check().err().map(|error| error.to_string())
         };
         for setting in SETTINGS {
@@ -302,6 +186,7 @@ mod tests {
             ("nonsense-of-mine = 1", "see quorate serve --help"),
             ("resp-bind = \"a\"", "quorate.toml, line 1: resp-bind: invalid address \"a\""),
             ("threads = 1.5", "threads: unsupported TOML float value"),
+            ("log-level = \"chatty\"", "line 1: log-level: invalid log level"),
             ("threads = ", "quorate.toml: "),
         ] {
             fails(check(Some(file), &[], &[]), expected);
@@ -330,7 +215,7 @@ mod tests {
         ];
         let loaded = check(Some("tls-port = 7000"), &env, &[]).expect("loads");
         assert_eq!(loaded.options, check(Some("tls-port = 7000"), &[], &[]).expect("loads").options);
-        assert_eq!(loaded.unknown_env, ["QUORATE_RESP_PORT"]);
+        assert_eq!(unknown_env(&variables(&env)), ["QUORATE_RESP_PORT"]);
     }
 
     #[test]
@@ -347,7 +232,7 @@ mod tests {
 
     /// Fuzz target: a file that is accepted is printed as an equivalent file.
     fn round_trips(file: &[u8]) -> bool {
-        let (mut loaded, mut again) = (Loaded::default(), Loaded::default());
+        let (mut loaded, mut again) = (Loaded::new(set), Loaded::new(set));
         let text = std::str::from_utf8(file);
         if !text.is_ok_and(|text| loaded.apply_text("any", text).is_ok()) {
             return false;
@@ -399,9 +284,9 @@ mod tests {
     fn printed_config_round_trips() {
         let flags =
             ["--node", "1", "--peers", "1=a:1,2=b:1,3=c:1", "--hold-max", "90s", "--log-level", "debug"];
-        let loaded =
-            check(None, &[("QUORATE_THREADS", "3"), ("QUORATE_THREDS", "3")], &flags).expect("loads");
-        assert_eq!(loaded.unknown_env, ["QUORATE_THREDS"]);
+        let env = [("QUORATE_THREADS", "3"), ("QUORATE_THREDS", "3")];
+        let loaded = check(None, &env, &flags).expect("loads");
+        assert_eq!(unknown_env(&variables(&env)), ["QUORATE_THREDS"]);
         let printed = loaded.to_toml();
         assert!(printed.contains("hold-max = \"90s\" # --hold-max\n"), "{printed}");
         assert!(printed.contains("threads = \"3\" # QUORATE_THREADS\n"), "{printed}");

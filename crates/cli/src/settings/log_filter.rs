@@ -3,10 +3,9 @@
 //! `tracing` takes any unknown word for a module name, and logs nothing that no directive names.
 //! Invariant: only an explicit level, or a request for the lines of a known module, turns off the rest of the log.
 
+use quorate_server::settings::{ValueError, invalid};
 use tracing::level_filters::STATIC_MAX_LEVEL;
 use tracing_subscriber::filter::{Directive, LevelFilter};
-
-use super::error::{ValueError, invalid};
 
 /// Redis' names of levels, and ours.
 const REDIS_LEVELS: [(&str, &str); 4] =
@@ -89,6 +88,27 @@ fn may_silence_others(directive: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn log_levels_may_be_those_of_redis() {
+        for (text, expected) in [
+            ("notice", "info"),
+            ("Warning", "warn"),
+            ("verbose", "debug"),
+            ("nothing", "off"),
+            ("notice,quorate_raft=warn", "info,quorate_raft=warn"),
+            ("INFO", "INFO"),
+            ("info,openraft=error", "info,openraft=error"),
+            ("quorate_raft", "quorate_raft"),
+            ("script", "script"),
+            ("", ""),
+        ] {
+            assert_eq!(parse(text).as_deref(), Ok(expected));
+        }
+        for wrong in ["chatty", "a=b=c"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
 
     #[test]
     fn stray_characters_and_typos_do_not_silence_the_log() {

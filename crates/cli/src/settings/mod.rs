@@ -9,56 +9,28 @@
 
 #[cfg(test)]
 mod document;
-mod error;
 mod flags;
-mod kind;
 mod load;
 mod log_filter;
-mod redis;
 mod service_links;
-mod table;
 
 use quorate_server::ServeOptions;
-use quorate_settings::{Bounds, Unit};
+use quorate_server::settings::ValueError;
+pub(crate) use quorate_server::settings::{Field, Loaded, SETTINGS, toml_text};
+use quorate_settings::{LOG_LEVEL, Unit};
 
 pub(crate) use self::flags::ServeArgs;
-pub(crate) use self::load::{Loaded, load, parse_file, toml_text};
+pub(crate) use self::load::{load, parse_file, unknown_env};
 pub(crate) use self::log_filter::effective as effective_log_filter;
-pub(crate) use self::table::SETTINGS;
 
-/// A setting, and the field that holds its value.
-pub(crate) struct Field {
-    /// The name in the file; environment name and flag follow from it.
-    pub(crate) name: &'static str,
-    /// The heading in help and docs.
-    pub(crate) group: &'static str,
-    /// The value's placeholder in help.
-    pub(crate) placeholder: fn() -> &'static str,
-    /// The allowed range, for a number.
-    pub(crate) allowed: fn() -> Option<Bounds>,
-    /// One or two sentences.
-    pub(crate) doc: &'static str,
-    /// Reads the value from text.
-    pub(crate) set: fn(&mut ServeOptions, &str) -> Result<(), error::ValueError>,
-    /// The value as text; `None` if it is not set.
-    pub(crate) show: fn(&ServeOptions) -> Option<String>,
-}
-
-impl Field {
-    /// `QUORATE_` and the name in capitals.
-    pub(crate) fn env(&self) -> String {
-        format!("QUORATE_{}", self.name.to_uppercase().replace('-', "_"))
+/// Sets a setting from its text. Only the binary can validate `log-level`: the feature of `tracing-subscriber` that parses
+/// filters would change the default log level of applications.
+pub(crate) fn set(setting: &Field, options: &mut ServeOptions, text: &str) -> Result<(), ValueError> {
+    (setting.set)(options, text)?;
+    if setting.name == LOG_LEVEL.name {
+        options.log_level = log_filter::parse(&options.log_level)?;
     }
-
-    /// Returns the allowed range as text, or an empty string.
-    pub(crate) fn bounds(&self) -> String {
-        (self.allowed)().map_or_else(String::new, |allowed| allowed.to_string())
-    }
-
-    /// The default as text.
-    pub(crate) fn default(&self) -> Option<String> {
-        (self.show)(&ServeOptions::default())
-    }
+    Ok(())
 }
 
 /// Returns the environment variables. Those that are not Unicode cannot be ours and are skipped.

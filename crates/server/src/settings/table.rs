@@ -31,4 +31,4 @@ macro_rules! fields {
 }
 
 /// Every setting of a node, in the order of help and documentation.
-pub(crate) const SETTINGS: &[Field] = quorate_settings::with_settings!(fields);
+pub const SETTINGS: &[Field] = quorate_settings::with_settings!(fields);

@@ -44,7 +44,7 @@ pub(super) fn advice(name: &str) -> Option<String> {
     if let Some((_, advice)) = NAMES.iter().find(|(names, _)| names.contains(&name.as_str())) {
         return Some((*advice).to_owned());
     }
-    quorate_server::is_cluster_setting(&name)
+    crate::is_cluster_setting(&name)
         .then(|| format!("it is a cluster setting: run CONFIG SET {name} VALUE once, on any node, or use cluster-settings-file"))
 }
 

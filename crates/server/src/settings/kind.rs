@@ -9,10 +9,10 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use quorate_archive::{ClusterId, Location};
-use quorate_server::{Binds, HostPort, PeerPattern};
 use quorate_settings::{Bounds, Choice, Number, Setting};
 
 use super::error::{ValueError, invalid};
+use crate::{Binds, HostPort, PeerPattern};
 
 /// A kind of value: its placeholder in help, its parser and its formatter.
 pub(crate) trait Kind {
@@ -204,8 +204,8 @@ pub(crate) const NAMES: Text<Vec<String>> = Text {
 /// TLS versions, named as in Redis. The server validates the names.
 pub(crate) const TLS_VERSIONS: Text<String> = displayed("VERSIONS", |text| Ok(text.trim().to_owned()));
 
-/// A log level, or `tracing` directives.
-pub(crate) const FILTER: Text<String> = displayed("LEVEL", super::log_filter::parse);
+/// A log level, or `tracing` directives. The owner of the process's log validates it.
+pub(crate) const FILTER: Text<String> = displayed("LEVEL", |text| Ok(text.to_owned()));
 
 /// Returns the text itself, if its parser has accepted it.
 fn checked<T>(text: &str, parsed: Result<T, impl Into<ValueError>>) -> Result<String, ValueError> {
@@ -267,27 +267,6 @@ fn joined(parts: &[String]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn log_levels_may_be_those_of_redis() {
-        for (text, expected) in [
-            ("notice", "info"),
-            ("Warning", "warn"),
-            ("verbose", "debug"),
-            ("nothing", "off"),
-            ("notice,quorate_raft=warn", "info,quorate_raft=warn"),
-            ("INFO", "INFO"),
-            ("info,openraft=error", "info,openraft=error"),
-            ("quorate_raft", "quorate_raft"),
-            ("script", "script"),
-            ("", ""),
-        ] {
-            assert_eq!(FILTER.parse(text).as_deref(), Ok(expected));
-        }
-        for wrong in ["chatty", "a=b=c"] {
-            assert!(FILTER.parse(wrong).is_err(), "{wrong}");
-        }
-    }
 
     #[test]
     fn whitespace_around_a_value_is_ignored_unless_such_a_path_exists() {

@@ -2,12 +2,14 @@
 
 use std::io;
 
-use quorate_server::OptionsError;
 use quorate_settings::{AddressError, InvalidNumber};
+
+use crate::OptionsError;
 
 /// Why the text of a setting is not a valid value.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ValueError {
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum ValueError {
     #[error("invalid {what} {text:?}: expected {expected}")]
     Invalid { what: &'static str, text: String, expected: String },
     #[error("the path is empty; expected a directory")]
@@ -26,14 +28,15 @@ pub(crate) enum ValueError {
     Binds(#[from] OptionsError),
 }
 
-pub(super) fn invalid(what: &'static str, text: &str, expected: &str) -> ValueError {
+/// Returns the error for a text that is no valid `what`.
+pub fn invalid(what: &'static str, text: &str, expected: &str) -> ValueError {
     ValueError::Invalid { what, text: text.to_owned(), expected: expected.to_owned() }
 }
 
 /// A problem in the settings, with the file, line, variable or flag that it comes from.
 #[derive(Debug, thiserror::Error)]
 #[error("{origin}: {cause}")]
-pub(crate) struct LoadError {
+pub struct LoadError {
     origin: String,
     cause: Cause,
 }
