@@ -11,8 +11,6 @@ describe() {
     for name in node commands engine keyspace machine raft raft-types recovery resp settings storage tls; do
         [ ! -d "$1/crates/$name" ] || packages+=(--package "quorate-$name")
     done
-    # Where the crate tls only re-exports tls-core, the latter has the definitions.
-    [ ! -d "$1/crates/tls-core" ] || packages[-1]=quorate-tls-core
     (cd "$1" && RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS="-Z unstable-options --output-format json --document-hidden-items" \
         cargo doc --quiet --locked --no-deps --lib --target-dir "$2" "${packages[@]}")
 }

@@ -57,8 +57,7 @@ class Export:
 
 class Crate:
     def __init__(self, file: Path) -> None:
-        # Applications name the items of quorate_tls_core through quorate_tls.
-        self.document: Json = json.loads(file.read_text(encoding="utf-8").replace("quorate_tls_core", "quorate_tls"))
+        self.document: Json = json.loads(file.read_text(encoding="utf-8"))
         if self.document["format_version"] != FORMAT:
             print(f"{file}: format {self.document['format_version']}, expected {FORMAT}", file=sys.stderr)
         self.name: str = self.item(self.document["root"])["name"]

@@ -1,5 +1,7 @@
 //! Black-box tests of the binary: its output and its exit status.
 
+#[path = "program/embedded.rs"]
+mod embedded;
 #[path = "program/failures.rs"]
 mod failures;
 #[path = "program/local_node.rs"]

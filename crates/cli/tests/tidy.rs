@@ -5,6 +5,9 @@
 
 mod repository;
 
+use std::process::Command;
+
+use quorate_testkit::Outcome;
 use repository::{files, read, root};
 use toml::{Table, Value};
 
@@ -49,7 +52,17 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "node",
         &[
-            "commands", "engine", "keyspace", "raft", "recovery", "resp", "service", "settings", "storage",
+            "commands",
+            "connection",
+            "engine",
+            "keyspace",
+            "raft",
+            "recovery",
+            "resp",
+            "server",
+            "service",
+            "settings",
+            "storage",
             "tls",
         ],
     ),
@@ -246,6 +259,21 @@ fn the_workspace_forces_no_log_level_on_applications() {
     let manifest: Table = read("Cargo.toml").parse().expect("a valid manifest");
     let tracing = &manifest["workspace"]["dependencies"]["tracing"];
     assert!(!tracing.to_string().contains("max_level"), "tracing = {tracing}");
+}
+
+/// With a second provider, the application's own rustls builders panic.
+#[test]
+fn only_the_default_feature_and_the_crate_tls_select_a_rustls_provider() {
+    let providers = |arguments: &str| {
+        let line =
+            format!("tree --frozen --edges normal --invert rustls --depth 0 --format {{f}} {arguments}");
+        let tree =
+            Outcome::of(Command::new(env!("CARGO")).args(line.split(' ')).current_dir(root())).success();
+        ["ring", "aws_lc_rs"].map(|provider| tree.out.trim().split(',').any(|feature| feature == provider))
+    };
+    assert_eq!(providers("-p quorate-node --no-default-features --features server"), [false, false]);
+    assert_eq!(providers("-p quorate-node"), [true, false]);
+    assert_eq!(providers("-p quorate-tls --no-default-features"), [true, false]);
 }
 
 #[test]

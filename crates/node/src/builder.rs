@@ -121,7 +121,7 @@ impl NodeBuilder {
         if self.peer_tls.is_some() {
             node.watch_peer_certificates();
         }
-        Ok(Node(NodeInternals(node)))
+        Ok(Node::new(NodeInternals(node)))
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A [`Node`] is one member of a Raft cluster. Start a single one with [`Node::open`], or a member of a larger cluster
 //! with a [`NodeBuilder`]. Its [`Client`] runs Redis commands, and provides [`Subscription`]s and [`Lock`]s. The client
-//! runs in the same process, so the node listens only on its peer port.
+//! runs in the same process, so the node listens only on its peer port. [`Node::connect`] serves a Redis client library
+//! from memory.
 //!
 //! Any node accepts reads and writes. By default, a write is acknowledged once a quorum has fsynced it, and reads are
 //! linearizable. After an error, [`ClientError::had_no_effect`] reports whether the command is safe to retry.
@@ -23,14 +24,21 @@
 //!
 //! [`admin`] changes the membership, and [`backup`] saves and restores the data. Only the items in this documentation
 //! are meant for applications.
+//!
+//! # Features
+//! - `server` adds `serve`, which runs a node with the Redis port, the admin API and continuous backup.
+//! - `ring` (default) selects that provider of rustls. Without it, TLS uses the provider that the application has installed.
 
 pub mod admin;
 pub mod backup;
 mod builder;
+mod connection;
 mod internals;
 mod node;
 mod open;
 mod released;
+#[cfg(feature = "server")]
+mod server;
 
 #[doc(inline)]
 pub use quorate_engine::{
@@ -43,7 +51,10 @@ pub use quorate_settings::ReadMode;
 pub use quorate_storage::LogEngineKind;
 
 pub use self::builder::NodeBuilder;
+pub use self::connection::Connection;
 pub use self::node::Node;
+#[cfg(feature = "server")]
+pub use self::server::{ServeError, Server, serve};
 
 // The rest are internals that earlier releases exported. `tests/compat/surface.txt` lists every public item.
 

@@ -1,11 +1,13 @@
 //! The library's handle of a node.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
 use crate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal};
 use crate::backup::{BackupFile, BackupStream};
+use crate::connection::{Connection, Streams};
 use crate::internals::forward;
 use crate::{Client, Components, Error, NodeId, NodeInternals, NodeOptions, NotReady, Phase};
 
@@ -30,16 +32,50 @@ use crate::{Client, Components, Error, NodeId, NodeInternals, NodeOptions, NotRe
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
-pub struct Node(pub(crate) NodeInternals);
+pub struct Node(pub(crate) NodeInternals, pub(crate) Arc<Frontends>);
+
+/// What the library runs around the engine's node.
+#[derive(Default)]
+pub(crate) struct Frontends {
+    pub(crate) streams: Streams,
+    #[cfg(feature = "server")]
+    pub(crate) server: Option<crate::server::Control>,
+}
 
 impl Node {
+    pub(crate) fn new(internals: NodeInternals) -> Node {
+        Node(internals, Arc::default())
+    }
+
     /// Starts a node and returns once its peer port is bound. The node then forms or joins its cluster in the
     /// background; use [`Node::serving`] to wait for that.
     ///
     /// # Errors
     /// The peer port cannot be bound, or the data directory cannot be opened.
     pub async fn start(options: NodeOptions, components: Components) -> Result<Node, Error> {
-        NodeInternals::start(options, components).await.map(Node)
+        NodeInternals::start(options, components).await.map(Node::new)
+    }
+
+    /// Waits until the node serves clients. A member that finds no quorum stops waiting after `hold-max`, and this call
+    /// succeeds then too: [`Node::readiness`] shows the difference.
+    ///
+    /// # Errors
+    /// The node failed, or was stopped. A stop is reported as [`Error::System`] with the kind `Interrupted`.
+    pub async fn serving(&self) -> Result<(), Error> {
+        let serving = self.0.serving().await;
+        // A server stops its failed node, whose phase then no longer has the cause.
+        #[cfg(feature = "server")]
+        if let Some(server) =
+            self.1.server.as_ref().filter(|_| matches!(*self.phase().borrow(), Phase::Stopped))
+        {
+            server.stopped().await.map_err(crate::ServeError::into_node_error)?;
+        }
+        serving
+    }
+
+    /// Opens an in-memory connection, for a Redis client library. If the node has stopped, it is already closed.
+    pub fn connect(&self) -> Connection {
+        self.1.streams.open(&self.0.0)
     }
 
     forward! {
@@ -90,13 +126,6 @@ impl Node {
     }
 
     forward! {
-        /// Waits until the node serves clients. A member that finds no quorum stops waiting after `hold-max`, and this call
-        /// succeeds then too: [`Node::readiness`] shows the difference.
-        ///
-        /// # Errors
-        /// The node failed, or was stopped. A stop is reported as [`Error::System`] with the kind `Interrupted`.
-        async fn serving(&self) -> Result<(), Error>;
-
         /// Returns the cluster status as seen by this node.
         async fn status(&self) -> ClusterStatus;
 
@@ -131,9 +160,18 @@ impl Node {
         /// Begins a graceful shutdown: transfers leadership, and refuses new connections even if no other node could
         /// take over. It completes even if the future is dropped.
         async fn drain(&self);
+    }
 
-        /// Shuts the node down gracefully: transfers leadership, waits up to [`NodeOptions::drain_max`] for open
-        /// requests, and closes the log. It completes even if the future is dropped.
-        async fn stop(&self);
+    /// Shuts the node down gracefully: transfers leadership, waits up to [`NodeOptions::drain_max`] for open
+    /// requests, and closes the log. A node of `serve` stops with its whole server. It completes even if the future is
+    /// dropped.
+    pub async fn stop(&self) {
+        #[cfg(feature = "server")]
+        if let Some(server) = &self.1.server {
+            // `Server::stopped` reports a failure.
+            return drop(server.stop().await);
+        }
+        self.1.streams.drain();
+        self.0.stop().await;
     }
 }

@@ -24,7 +24,7 @@ impl Node {
         components: Components,
         extensions: Extensions,
     ) -> Result<Node, Error> {
-        NodeInternals::start_with(options, components, extensions).await.map(Node)
+        NodeInternals::start_with(options, components, extensions).await.map(Node::new)
     }
 
     pub fn essential(&self) -> &CriticalTasks {

@@ -1,11 +1,15 @@
-//! A stopped node frees everything. This test has a process of its own, because it counts threads and descriptors.
+//! A stopped node frees everything, and leaves its process unchanged. This test has a process of its own, because it
+//! counts threads and descriptors.
 
 use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate::{Components, Membership, Node, NodeBuilder};
+use quorate::{Components, Connection, Membership, Node, NodeBuilder};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -20,19 +24,51 @@ fn threads() -> Vec<String> {
     names.filter(|name| !name.starts_with("sled-io")).collect()
 }
 
+/// Returns what the binary changes about its process.
+fn process_settings() -> (Rlimit, Vec<String>, bool) {
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let is_setting =
+        |line: &&str| ["SigCgt", "SigIgn", "THP_enabled"].iter().any(|name| line.starts_with(name));
+    let lines = status.lines().filter(is_setting).map(str::to_owned).collect();
+    (getrlimit(Resource::Nofile), lines, tracing::dispatcher::has_been_set())
+}
+
+/// Starts a server with every kind of port, and an archive.
+async fn serve(dir: &Path) -> Node {
+    let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let ports =
+        ["resp", "admin", "probe", "sentinel"].map(|port| format!("{port}-bind = '127.0.0.1:0'\n")).concat();
+    let (data, archive) = (dir.join("server"), dir.join("archive"));
+    let settings = format!(
+        "{ports}node = 1\npeers = '1={peer}'\npeer-bind = '{peer}'\ndata-dir = {data:?}\narchive = {archive:?}\n\
+         segment-bytes = '1mb'\ncluster-enabled = true"
+    );
+    quorate::serve(&settings).await.unwrap().node().clone()
+}
+
+/// Returns a connection whose unread reply exceeds its buffer.
+async fn stalled_connection(node: &Node) -> Connection {
+    let mut connection = node.connect();
+    let request = redis::cmd("ECHO").arg("x".repeat(200_000)).get_packed_command();
+    connection.write_all(&request).await.unwrap();
+    assert_eq!(connection.read_u8().await.unwrap(), b'$');
+    connection
+}
+
 /// Makes the node's state, which has the data, keep a clone of `marker`.
 fn mark_state(node: &Node, marker: &Arc<()>) {
     let marker = marker.clone();
     node.observe_batches(move |_, _, _| drop(marker.clone()));
 }
 
-async fn use_and_stop(node: Node, marker: &Arc<()>) -> i64 {
+async fn use_and_stop(node: Node, marker: &Arc<()>, kept: &mut Vec<Connection>) -> i64 {
     mark_state(&node, marker);
     node.serving().await.unwrap();
     let client = node.client();
     let starts = client.incr("starts", 1).await.unwrap();
     let _subscription = client.subscribe(&["news"]).await.unwrap();
     let _lock = client.lock(starts.to_string(), TIMEOUT).await.unwrap();
+    kept.extend([node.connect(), stalled_connection(&node).await]);
     let (popped, ()) = tokio::join!(client.blpop(&["empty"], None), node.stop());
     assert!(popped.is_err());
     starts
@@ -42,9 +78,18 @@ async fn use_and_stop(node: Node, marker: &Arc<()>) -> i64 {
 async fn a_hundred_starts_and_stops_leave_no_thread_descriptor_or_data() {
     let (dir, marker) = (TempDir::new().unwrap(), Arc::new(()));
     let before = (threads(), descriptors(), 1);
+    let limit = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum.map(|max| max.min(8192) - 1), ..limit })
+        .unwrap();
+    // glibc installs a signal handler with the first thread.
+    std::thread::spawn(|| ()).join().unwrap();
+    let (settings, mut kept) = (process_settings(), Vec::new());
     for start in 1..=100 {
         let node = Node::open(dir.path().join("single")).await.unwrap();
-        assert_eq!(use_and_stop(node, &marker).await, start);
+        assert_eq!(use_and_stop(node, &marker, &mut kept).await, start);
+    }
+    for start in 1..=20 {
+        assert_eq!(use_and_stop(serve(dir.path()).await, &marker, &mut kept).await, start);
     }
 
     // Members of a cluster also have connections.
@@ -56,8 +101,8 @@ async fn a_hundred_starts_and_stops_leave_no_thread_descriptor_or_data() {
         let builder = NodeBuilder::new(dir.path().join(number.to_string()), membership, address);
         nodes.push(builder.segment_bytes(1 << 20).start(Components::real()).await.unwrap());
     }
-    use_and_stop(nodes.remove(0), &marker).await;
-    use_and_stop(nodes.remove(0), &marker).await;
+    use_and_stop(nodes.remove(0), &marker, &mut kept).await;
+    use_and_stop(nodes.remove(0), &marker, &mut kept).await;
     mark_state(&nodes[0], &marker);
     nodes.remove(0).stop().await;
 
@@ -67,4 +112,5 @@ async fn a_hundred_starts_and_stops_leave_no_thread_descriptor_or_data() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(now(), before);
+    assert_eq!(process_settings(), settings);
 }

@@ -41,9 +41,13 @@ impl ConnectionLimit {
         ConnectionLimit { free: Arc::new(Semaphore::new(max)), max }
     }
 
-    /// Raises the process' open file limit, and derives the connection limit from it.
-    pub(crate) fn of_process(options: &ServeOptions) -> ConnectionLimit {
-        let open_files_max = raise_limit();
+    /// Derives the connection limit from the process' open file limit, after raising that unless it is an application's.
+    pub(crate) fn of_process(options: &ServeOptions, is_embedded: bool) -> ConnectionLimit {
+        let open_files_max = if is_embedded {
+            getrlimit(Resource::Nofile).current.unwrap_or(OPEN_FILES_MAX)
+        } else {
+            raise_limit()
+        };
         let limit = ConnectionLimit::new(left_to_clients(open_files_max, options));
         let wanted = Settings::default().number(SettingId::of("maxclients"));
         if usize::try_from(wanted).is_ok_and(|wanted| limit.max < wanted) {

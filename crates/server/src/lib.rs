@@ -39,5 +39,5 @@ pub use quorate_engine::session::Log;
 pub use quorate_engine::{Allocator, ProcessMemory};
 pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, Secret, password};
 pub use secret_file::Secrets;
-pub use serve::{Hooks, ServeError, serve};
+pub use serve::{Hooks, ServeError, Started, serve};
 pub use services::Restart;

@@ -34,6 +34,7 @@ impl Ports {
             protected_mode: options.protected_mode,
             drain_max: Duration::from_millis(options.drain_ms_max),
             connection_limit: limit.clone(),
+            delivers_pushes: true,
         };
         Ok(Ports {
             resp: bind_clients(options, tls, listener_options).await?,

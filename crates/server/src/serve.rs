@@ -1,7 +1,7 @@
 //! Runs a node with its RESP, Sentinel and admin ports, from startup to graceful shutdown.
 //!
 //! Invariant: when [`serve`] returns, its ports are closed and its data directory is unlocked. The exception is a
-//! failed or starting node that does not stop in time: the process must then exit.
+//! failed or starting node that does not stop in time: the caller must then exit, or wait for [`Node::kill`].
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -100,8 +100,10 @@ pub enum ServeError {
 pub struct Hooks {
     /// The process's allocator, for statistics, purging and compaction.
     pub allocator: Option<Allocator>,
+    /// Whether the process belongs to an application. Its memory is then not all the node's, and its limits stay as they are.
+    pub is_embedded: bool,
     /// Called once, when all ports are bound.
-    pub bound: Arc<dyn Fn(BoundAddresses) + Send + Sync>,
+    pub bound: Arc<dyn Fn(Started) + Send + Sync>,
     /// The log of the process, for `CONFIG SET loglevel`; `None` if clients cannot change it.
     pub log: Option<Arc<dyn session::Log>>,
     /// Notify it to reload certificates, keys and CAs.
@@ -112,6 +114,16 @@ pub struct Hooks {
     pub config_file: Option<PathBuf>,
 }
 
+/// A node whose ports are bound.
+pub struct Started {
+    /// The node, which may not serve yet.
+    pub node: Node,
+    /// The addresses of its ports.
+    pub addresses: BoundAddresses,
+    /// Cancelled when clients must finish their requests and disconnect.
+    pub drain: CancellationToken,
+}
+
 /// See [`Hooks::status`].
 pub(crate) type StatusHook = Arc<dyn Fn(&str) + Send + Sync>;
 
@@ -119,6 +131,7 @@ impl Default for Hooks {
     fn default() -> Self {
         Self {
             allocator: None,
+            is_embedded: false,
             bound: Arc::new(|_| ()),
             log: None,
             reload: Arc::default(),
@@ -159,7 +172,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let files = Files::open(&options, &services::host_files(), has_data)?;
     let tls = Tls::load(&options)?;
     let archive = options.open_archive()?;
-    let connection_limit = ConnectionLimit::of_process(&options);
+    let connection_limit = ConnectionLimit::of_process(&options, hooks.is_embedded);
     let ports = Ports::bind(&options, tls.clients.as_ref(), &connection_limit).await?;
     let announce = ports.announce(&options)?;
     let control = ControlRuntime::start().map_err(|error| ServeError::Fault(Box::new(error)))?;
@@ -184,6 +197,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         tls: tls.peers.clone(),
         restore: options.restore_source()?,
         allocator: hooks.allocator,
+        is_embedded: hooks.is_embedded,
         log: hooks.log.clone(),
         migrate_targets: Some(Arc::new(Connections::default())),
         client_capacity: if ports.resp.is_some() { connection_limit.max() } else { usize::MAX },
@@ -193,7 +207,6 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let services =
         services::start(&options, config, environment).await.map_err(|error| start_error(&options, error))?;
     let node = services.node().clone();
-    (hooks.bound)(ports.bound(node.peer_addr()));
 
     let [clients, sentinel, admin, others] = std::array::from_fn(|_| TaskGroup::of(&node));
     let emulation = options.cluster_enabled.then(|| Emulation::new(node.clone(), &options, cluster_tls));
@@ -203,7 +216,13 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
             others.run("peer TLS ports", emulation.clone().poll_tls_ports());
         }
     }
-    if let Some(listener) = ports.resp {
+    (hooks.bound)(Started {
+        node: node.clone(),
+        addresses: ports.bound(node.peer_addr()),
+        drain: clients.stop.child_token(),
+    });
+    if let Some(mut listener) = ports.resp {
+        listener.options.delivers_pushes = !hooks.is_embedded;
         let serving =
             listener.serve(Arc::new(node.clone()), node.critical_tasks().clone(), clients.stop.clone());
         clients.tasks.spawn("clients", serving);

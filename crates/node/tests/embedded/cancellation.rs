@@ -13,7 +13,7 @@ use quorate::{Client, ClientError, Node, NodeBuilder, Phase, Value};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::site::{Site, completes, run, until, until_subscribers};
+use crate::site::{Site, completes, exchange, run, until, until_subscribers};
 
 const ROUNDS: i64 = 250;
 const SUSPENDED_MAX: usize = 6;
@@ -27,7 +27,7 @@ fn random_call<'a>(
     client: &'a Client,
     round: i64,
 ) -> LocalBoxFuture<'a, Option<i64>> {
-    let (kind, id) = (rng.random_range(0..14), round.to_string());
+    let (kind, id) = (rng.random_range(0..16), round.to_string());
     Box::pin(async move {
         let count = ["HINCRBY", "runs", &id, "1"];
         match kind {
@@ -46,6 +46,8 @@ fn random_call<'a>(
             10 => assert_eq!(node.status().await.nodes.len(), 3),
             // It changes nothing, but takes the lock of membership changes.
             11 => drop(node.admin(no_change(node)).await),
+            12 => assert_eq!(exchange(&mut node.connect(), &count.join(" ")).await, ":1"),
+            13 => assert_eq!(exchange(&mut node.connect(), "SUBSCRIBE news").await, "*3"),
             _ => return pop(&client.clone()).await,
         }
         None
@@ -62,7 +64,7 @@ async fn pop(client: &Client) -> Option<i64> {
 }
 
 /// Polls a call when it is woken, at most `polls` times.
-async fn poll_up_to<T>(call: &mut LocalBoxFuture<'_, T>, mut polls: u32) -> Poll<T> {
+pub(crate) async fn poll_up_to<T>(call: &mut LocalBoxFuture<'_, T>, mut polls: u32) -> Poll<T> {
     poll_fn(|context| {
         polls -= 1;
         let poll = call.poll_unpin(context);
@@ -133,9 +135,12 @@ async fn a_caller_that_blocks_its_thread_delays_no_other_client() {
     let (reader, writer, other) = (site.client(), site.client(), site.client());
     let (mut read, mut write) = (pin!(reader.get("key")), pin!(writer.set("key", "value")));
     let _ = (read.as_mut().now_or_never(), write.as_mut().now_or_never());
+    let (mut stream, mut other_stream) = (site.nodes[0].connect(), site.nodes[0].connect());
+    let _ = exchange(&mut stream, "SET key value").now_or_never();
     let thread = std::thread::spawn(move || {
         tokio::runtime::Runtime::new().unwrap().block_on(async {
             run(&other, "SET other value").await;
+            assert_eq!(completes(exchange(&mut other_stream, "INCR count")).await, ":1");
             run(&other, "GET key").await
         })
     });

@@ -7,7 +7,9 @@ mod compat;
 
 mod cancellation;
 mod client;
+mod connections;
 mod locks;
+mod server;
 mod site;
 mod start;
 mod subscriptions;

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate::{Client, Components, Membership, Node, NodeBuilder, NodeOptions, Value};
+use redis::AsyncConnectionConfig;
+use redis::aio::MultiplexedConnection;
 use tempfile::TempDir;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -51,6 +54,32 @@ impl Site {
 pub(crate) async fn run(client: &Client, line: &str) -> Value {
     let reply = completes(client.execute(&Vec::from_iter(line.split(' ')))).await;
     reply.unwrap_or_else(|error| panic!("{line}: {error}"))
+}
+
+/// Connects redis-rs in memory.
+pub(crate) async fn connect(node: &Node) -> MultiplexedConnection {
+    let (info, config) =
+        (Default::default(), AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT)));
+    let (redis, driver) =
+        MultiplexedConnection::new_with_config(&info, node.connect(), config).await.unwrap();
+    tokio::spawn(driver);
+    redis
+}
+
+/// Sends an inline command, and returns the next line of the replies.
+pub(crate) async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), line: &str) -> String {
+    stream.write_all(format!("{line}\r\n").as_bytes()).await.unwrap();
+    let mut reply = String::new();
+    while !reply.ends_with("\r\n") {
+        reply.push(stream.read_u8().await.unwrap().into());
+    }
+    reply.trim_end().to_owned()
+}
+
+pub(crate) async fn read_to_end(mut stream: impl AsyncRead + Unpin) -> String {
+    let mut text = String::new();
+    completes(stream.read_to_string(&mut text)).await.unwrap();
+    text
 }
 
 pub(crate) async fn completes<F: Future>(future: F) -> F::Output {

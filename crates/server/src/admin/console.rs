@@ -52,7 +52,7 @@ const FILES: &[(&str, &str)] = embed![
 ];
 
 /// The page that findings and alerts link to. The console shows its sections, because a node may have no internet.
-const RUNBOOK: (&str, &str) = ("runbook.md", include_str!("../../../../docs/runbook.md"));
+const RUNBOOK: (&str, &str) = ("runbook.md", include_str!("../../runbook.md"));
 
 pub(super) fn routes() -> Routes {
     Routes::new()

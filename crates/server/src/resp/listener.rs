@@ -62,6 +62,8 @@ pub(crate) struct ListenerOptions {
     pub(crate) drain_max: Duration,
     /// The connection limit, shared with other ports.
     pub(crate) connection_limit: ConnectionLimit,
+    /// False for an embedded node, which delivers push messages itself. Two tasks could reorder them.
+    pub(crate) delivers_pushes: bool,
 }
 
 /// Bound sockets for clients.
@@ -109,7 +111,9 @@ impl Listener {
         if let Some(socket) = unix {
             loops.spawn("client socket", accept_unix(socket, shared.clone()));
         }
-        loops.spawn("messages", deliver_messages(shared.clone()));
+        if options.delivers_pushes {
+            loops.spawn("messages", deliver_messages(shared.clone()));
+        }
         loops.spawn("connection threads", watch_threads(shared.clone()));
         loops.spawn("client settings", tick(shared));
         running.close();

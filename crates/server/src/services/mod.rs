@@ -136,10 +136,17 @@ pub async fn start(
     let net = config.net.clone();
     let node = Node::start(config).await?;
 
-    let started = archive.map(|archive| Archiver::start(&node, archive, options)).transpose();
-    let no_thread =
-        |source| quorate_engine::Error::System { what: "cannot start a thread", source: Arc::new(source) };
-    let (archiver, archiving) = started.map_err(no_thread)?.unzip();
+    let (archiver, archiving) =
+        match archive.map(|archive| Archiver::start(&node, archive, options)).transpose() {
+            Ok(started) => started.unzip(),
+            Err(source) => {
+                node.kill().await;
+                return Err(quorate_engine::Error::System {
+                    what: "cannot start a thread",
+                    source: Arc::new(source),
+                });
+            }
+        };
     let tasks = TaskGroup::of(&node);
     if !files.declared.is_empty() {
         tasks.run("declared file reader", files.declared.run(node.blocking()));

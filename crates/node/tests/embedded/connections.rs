@@ -1,0 +1,110 @@
+//! In-memory RESP connections, alone and under redis-rs.
+
+use std::collections::HashMap;
+
+use futures_util::StreamExt;
+use quorate::{Client, NodeBuilder, Value};
+use redis::AsyncTypedCommands;
+use redis::aio::PubSub;
+use tokio::io::AsyncWriteExt;
+
+use crate::site::{Site, completes, connect, exchange, read_to_end, run, until, until_subscribers};
+
+async fn until_blocked(client: &Client, count: usize) {
+    let line = format!("\nblocked_clients:{count}\r");
+    until(async || run(client, "INFO clients").await.as_str().unwrap().contains(&line)).await;
+}
+
+#[tokio::test]
+async fn redis_rs_runs_typed_commands_pipelines_and_transactions() {
+    let site = Site::single().await;
+    let mut redis = connect(&site.nodes[0]).await;
+    assert_eq!(redis.hset("user", "name", "Ada").await.unwrap(), 1);
+    assert_eq!(redis.hgetall("user").await.unwrap(), HashMap::from([("name".into(), "Ada".into())]));
+    assert_eq!(redis.incr("user", 1).await.unwrap_err().code(), Some("WRONGTYPE"));
+
+    // The requests and the replies each exceed the stream's buffer.
+    let (value, mut pipeline) = ("x".repeat(4096), redis::pipe());
+    for _ in 0..100 {
+        pipeline.set("large", &value).ignore().incr("count", 1).get("large");
+    }
+    let replies: Vec<(i64, String)> = pipeline.query_async(&mut redis).await.unwrap();
+    assert!(replies.into_iter().eq((1..=100).map(|count| (count, value.clone()))));
+
+    let replies: (i64, i64) =
+        redis::pipe().atomic().incr("count", 1).del("large").query_async(&mut redis).await.unwrap();
+    assert_eq!(replies, (101, 1));
+    assert_eq!(site.client().get("count").await, Ok(Some("101".into())));
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn redis_rs_receives_the_messages_of_another_node_until_its_own_stops() {
+    let site = Site::start(2, NodeBuilder::from).await;
+    let mut pubsub = PubSub::new(&Default::default(), site.nodes[0].connect()).await.unwrap();
+    completes(pubsub.subscribe("news")).await.unwrap();
+    let (mut messages, mut publisher) = (pubsub.into_on_message(), connect(&site.nodes[1]).await);
+    for number in 0..10 {
+        assert_eq!(publisher.publish("news", number).await.unwrap(), 1);
+        assert_eq!(completes(messages.next()).await.unwrap().get_payload::<i32>().unwrap(), number);
+    }
+    site.stop().await;
+    assert!(completes(messages.next()).await.is_none());
+}
+
+#[tokio::test]
+async fn a_connection_is_trusted_and_listed() {
+    let site = Site::single().await;
+    let client = site.client();
+    run(&client, "CONFIG SET requirepass secret maxclients 1").await;
+    run(&client, "ACL SETUSER reader on >pw ~* +get").await;
+    let mut stream = site.nodes[0].connect();
+    for line in ["SET key value", "CLIENT SETNAME inside", "AUTH reader pw"] {
+        assert_eq!(exchange(&mut stream, line).await, "+OK", "{line}");
+    }
+    assert!(exchange(&mut stream, "DEL key").await.starts_with("-NOPERM"));
+
+    let list = run(&client, "CLIENT LIST").await;
+    assert!(list.as_str().unwrap().contains(" addr= laddr= fd=-1 name=inside "), "{list:?}");
+    assert_eq!(run(&client, "CLIENT KILL USER reader").await, Value::Integer(1));
+    assert_eq!(read_to_end(stream).await, "");
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_dropped_connection_is_a_disconnect() {
+    let site = Site::single().await;
+    let client = site.client();
+    let [mut subscriber, mut worker, mut writer] = [(); 3].map(|()| site.nodes[0].connect());
+    exchange(&mut subscriber, "SUBSCRIBE news").await;
+    worker.write_all(b"BLPOP jobs 0\r\n").await.unwrap();
+    until_blocked(&client, 1).await;
+    drop((subscriber, worker));
+    writer.write_all(b"RPUSH jobs first\r\n").await.unwrap();
+    drop(writer);
+
+    until_subscribers(&client, "news", 0).await;
+    until_blocked(&client, 0).await;
+    until(async || run(&client, "LLEN jobs").await == Value::Integer(1)).await;
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn connections_close_when_their_node_stops_or_fails() {
+    for fails in [false, true] {
+        let site = Site::single().await;
+        let node = &site.nodes[0];
+        let (idle, mut blocked) = (node.connect(), node.connect());
+        blocked.write_all(b"INCR count\r\nBLPOP jobs 0\r\n").await.unwrap();
+        until_blocked(&site.client(), 1).await;
+        if fails {
+            node.critical_tasks().spawn("a task that ends", async {});
+        } else {
+            node.stop().await;
+        }
+        assert_eq!(read_to_end(idle).await, "");
+        assert_eq!(read_to_end(blocked).await, ":1\r\n");
+        assert_eq!(read_to_end(node.connect()).await, "");
+        site.stop().await;
+    }
+}

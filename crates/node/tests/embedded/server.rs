@@ -1,0 +1,154 @@
+//! The whole server in the process. `crates/cli/tests/program/embedded.rs` runs the command-line tools against it.
+
+use std::fs;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::task::Poll;
+
+use futures_util::FutureExt;
+use quorate::{Phase, Server, serve};
+use tempfile::TempDir;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+
+use crate::cancellation::poll_up_to;
+use crate::site::{completes, exchange, read_to_end, run, until};
+
+fn free_address() -> SocketAddr {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+}
+
+/// Returns the settings of node 1, without its peers.
+fn member(dir: &Path, peer: SocketAddr) -> String {
+    format!(
+        "node = 1\ndata-dir = {dir:?}\npeer-bind = '{peer}'\nresp-bind = '127.0.0.1:0'\nadmin-bind = '127.0.0.1:0'\n\
+         segment-bytes = '1mb'\n"
+    )
+}
+
+fn single(dir: &Path) -> String {
+    let peer = free_address();
+    format!("{}peers = '1={peer}'\n", member(dir, peer))
+}
+
+async fn serving(settings: &str) -> Server {
+    let server = serve(settings).await.unwrap();
+    completes(server.node().serving()).await.unwrap();
+    server
+}
+
+async fn get(server: &Server, path: &str) -> String {
+    let address = server.admin_addr().unwrap();
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    read_to_end(stream).await
+}
+
+#[tokio::test]
+async fn the_ports_and_the_application_share_one_node() {
+    let dir = TempDir::new().unwrap();
+    let server = serving(&single(dir.path())).await;
+    for (path, text) in [("/metrics", "quorate_log_groups_total"), ("/", "<html")] {
+        let response = get(&server, path).await;
+        assert!(response.starts_with("HTTP/1.1 200") && response.contains(text), "{response}");
+    }
+    let (client, mut stream) = (server.node().client(), server.node().connect());
+    let mut news = client.subscribe(&["news"]).await.unwrap();
+    run(&client, "CONFIG SET requirepass secret").await;
+    let mut socket = TcpStream::connect(server.resp_addr().unwrap()).await.unwrap();
+    assert!(exchange(&mut socket, "INCR count").await.starts_with("-NOAUTH"));
+    for (line, reply) in [("AUTH secret", "+OK"), ("INCR count", ":1"), ("PUBLISH news hello", ":1")] {
+        assert_eq!(exchange(&mut socket, line).await, reply);
+    }
+    assert_eq!(exchange(&mut stream, "INCR count").await, ":2");
+    assert_eq!(completes(news.recv()).await.unwrap().payload, "hello");
+
+    assert_eq!(exchange(&mut socket, "PING\r\nSHUTDOWN").await, "+PONG");
+    completes(server.stopped()).await.unwrap();
+    assert_eq!(read_to_end(stream).await, "");
+}
+
+#[tokio::test]
+async fn stopping_the_node_archives_its_last_writes_for_restore_from() {
+    let (dir, archive) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let backup = format!("archive = {0:?}\nrestore-from = {0:?}\narchive-interval = '1h'", archive.path());
+    let first = serving(&(single(&dir.path().join("first")) + &backup)).await;
+    first.node().client().set("key", "value").await.unwrap();
+    first.node().stop().await;
+
+    let second = serving(&(single(&dir.path().join("second")) + &backup)).await;
+    assert_eq!(second.node().client().get("key").await, Ok(Some("value".into())));
+    second.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn errors_name_their_cause() {
+    let dir = TempDir::new().unwrap();
+    let running = serving(&single(dir.path())).await;
+    for (line, expected) in [
+        ("electon = '1s'", "settings, line 8: electon: unknown setting; did you mean election?"),
+        ("election = '1ms'", "election: 1ms is out of range"),
+        (&format!("probe-bind = '{}'", running.resp_addr().unwrap()), "probe-bind: cannot listen on"),
+    ] {
+        let error = serve(&(single(dir.path()) + line)).await.err().expect(line);
+        assert!(error.to_string().starts_with(expected) && !error.needs_restart(), "{error}");
+    }
+
+    let locked_out = serve(&single(dir.path())).await.unwrap();
+    assert!(completes(locked_out.stopped()).await.unwrap_err().to_string().starts_with("data-dir: "));
+    assert!(locked_out.node().serving().await.unwrap_err().to_string().contains("data-dir: "));
+
+    running.node().critical_tasks().spawn("a task that ends", async {});
+    let error = completes(running.stopped()).await.unwrap_err();
+    assert!(format!("{error:?}").contains("a task that ends"), "{error:?}");
+    serving(&single(dir.path())).await.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn managed_membership_leaves_the_restart_to_the_application() {
+    let (dir, peer) = (TempDir::new().unwrap(), free_address());
+    let voters = dir.path().join("voters");
+    let managed = format!("peer-pattern = '127.0.0.{{1}}:{}'\nvoters-file = {voters:?}", peer.port());
+    let settings = member(&dir.path().join("data"), peer) + &managed;
+    fs::write(&voters, "3").unwrap();
+    let waiting = serve(&settings).await.unwrap();
+    fs::write(&voters, "1").unwrap();
+    assert!(completes(waiting.stopped()).await.unwrap_err().needs_restart());
+
+    let server = serving(&settings).await;
+    assert_eq!(server.node().client().incr("count", 1).await, Ok(1));
+    server.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_suspended_start_continues_and_a_dropped_one_stops() {
+    let (dir, address) = (TempDir::new().unwrap(), free_address());
+    let settings = single(dir.path()) + &format!("sentinel-bind = '{address}'");
+    let mut start = serve(&settings).boxed_local();
+    // The test's thread may be slower than the whole start.
+    while let Poll::Ready(server) = poll_up_to(&mut start, 1).await {
+        server.unwrap().stop().await.unwrap();
+        start = serve(&settings).boxed_local();
+    }
+    until(async || TcpStream::connect(address).await.is_ok()).await;
+    assert_eq!(exchange(&mut TcpStream::connect(address).await.unwrap(), "PING").await, "+PONG");
+    drop(start);
+    until(async || {
+        let Ok(server) = serve(&settings).await else { return false };
+        server.node().serving().await.is_ok() && server.stop().await.is_ok()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_dropped_stop_continues_and_serves_during_the_shutdown_delay() {
+    let dir = TempDir::new().unwrap();
+    let server = serving(&(single(dir.path()) + "shutdown-delay = '1h'")).await;
+    until(async || server.node().readiness().is_ok()).await;
+    assert!(server.stop().now_or_never().is_none());
+    until(async || get(&server, "/readyz").await.starts_with("HTTP/1.1 503")).await;
+    assert_eq!(exchange(&mut server.node().connect(), "INCR count\r\nSHUTDOWN").await, ":1");
+    completes(server.stopped()).await.unwrap();
+    assert!(matches!(*server.node().phase().borrow(), Phase::Stopped));
+}
