@@ -5,6 +5,9 @@
 
 mod repository;
 
+use std::process::Command;
+
+use quorate_testkit::Outcome;
 use repository::{files, read, root};
 use toml::{Table, Value};
 
@@ -22,7 +25,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("raft-types", &[]),
     ("storage", &["mutations", "raft-types", "settings"]),
     ("service", &[]),
-    ("tls", &["service"]),
+    // The other rows name `tls-core` as they import it: `tls`.
+    ("tls-core", &["service"]),
+    ("tls", &["tls-core"]),
     ("client", &["resp", "tls"]),
     ("archive", &["mutations", "service", "tls"]),
     ("raft", &["mutations", "raft-types", "service", "settings", "storage", "tls"]),
@@ -47,10 +52,22 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "node",
         &[
-            "commands", "engine", "keyspace", "raft", "recovery", "resp", "service", "settings", "storage",
+            "commands",
+            "connection",
+            "engine",
+            "keyspace",
+            "raft",
+            "recovery",
+            "resp",
+            "server",
+            "service",
+            "settings",
+            "storage",
             "tls",
         ],
     ),
+    ("connection", &["engine", "resp", "tls"]),
+    ("replay", &["archive", "recovery"]),
     ("migrate", &["client", "commands", "keyspace", "resp", "settings", "tls"]),
     (
         "server",
@@ -58,10 +75,12 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "archive",
             "client",
             "commands",
+            "connection",
             "engine",
             "keyspace",
             "mutations",
             "recovery",
+            "replay",
             "resp",
             "service",
             "settings",
@@ -73,12 +92,15 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
-            "archive", "chaos", "client", "engine", "history", "load", "migrate", "recovery", "resp",
-            "server", "settings", "tls",
+            "archive", "chaos", "client", "engine", "history", "load", "migrate", "recovery", "replay",
+            "resp", "server", "settings", "tls",
         ],
     ),
     ("conformance", &["commands", "keyspace", "resp"]),
-    ("testkit", &["cli", "client", "commands", "engine", "keyspace", "raft", "resp", "server", "storage"]),
+    (
+        "testkit",
+        &["cli", "client", "commands", "engine", "keyspace", "raft", "resp", "server", "storage", "tls"],
+    ),
 ];
 
 /// The only crates that may depend on each of these external libraries.
@@ -96,11 +118,11 @@ const ALLOWED_DEPENDENTS: &[(&str, &[&str])] = &[
     ("clap", &["cli"]),
     ("clap_complete", &["cli"]),
     ("clap_mangen", &["cli"]),
-    ("anyhow", &["cli"]),
+    ("anyhow", &["cli", "replay"]),
     ("mlua", &["script"]),
     ("mlua-sys", &["lua"]),
-    ("rustls", &["tls"]),
-    ("tokio-rustls", &["tls"]),
+    ("rustls", &["tls-core"]),
+    ("tokio-rustls", &["tls-core"]),
     ("mad-turmoil", &["testkit"]),
 ];
 
@@ -237,6 +259,21 @@ fn the_workspace_forces_no_log_level_on_applications() {
     let manifest: Table = read("Cargo.toml").parse().expect("a valid manifest");
     let tracing = &manifest["workspace"]["dependencies"]["tracing"];
     assert!(!tracing.to_string().contains("max_level"), "tracing = {tracing}");
+}
+
+/// With a second provider, the application's own rustls builders panic.
+#[test]
+fn only_the_default_feature_and_the_crate_tls_select_a_rustls_provider() {
+    let providers = |arguments: &str| {
+        let line =
+            format!("tree --frozen --edges normal --invert rustls --depth 0 --format {{f}} {arguments}");
+        let tree =
+            Outcome::of(Command::new(env!("CARGO")).args(line.split(' ')).current_dir(root())).success();
+        ["ring", "aws_lc_rs"].map(|provider| tree.out.trim().split(',').any(|feature| feature == provider))
+    };
+    assert_eq!(providers("-p quorate-node --no-default-features --features server"), [false, false]);
+    assert_eq!(providers("-p quorate-node"), [true, false]);
+    assert_eq!(providers("-p quorate-tls --no-default-features"), [true, false]);
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod secret_file;
 mod sentinel;
 mod serve;
 pub mod services;
+pub mod settings;
 mod targets;
 mod task_group;
 #[cfg(test)]
@@ -33,9 +34,10 @@ pub use options::{
     Binds, BoundAddresses, DebugAccess, HostPort, LogEngine, OptionsError, PeerPattern, PeerTls, ReadMode,
     Roles, ServeOptions, TlsAuthClients, is_this_host,
 };
+pub use quorate_connection::{RUNTIME_SHUTDOWN_TIMEOUT, runtime};
 pub use quorate_engine::session::Log;
 pub use quorate_engine::{Allocator, ProcessMemory};
 pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, Secret, password};
 pub use secret_file::Secrets;
-pub use serve::{Hooks, ServeError, serve};
+pub use serve::{Hooks, ServeError, Started, serve};
 pub use services::Restart;

@@ -1,54 +1,6 @@
-//! TLS configuration for clients, servers and peers. This is the only crate that uses rustls.
+//! `quorate-tls-core` with rustls' provider `ring`, for applications that set `quorate::Components::tls`.
 //!
-//! ```text
-//!   files ──► Material ──┬──► Server   the client, Sentinel and admin ports
-//!    ▲                   ├──► Peers    mutual TLS between nodes
-//!    └── watch: SIGHUP,  └──► Client   the command-line tools
-//!        changed files
-//! ```
-//!
-//! The server reads its other files with [`read_text`] too.
-//!
-//! Invariants:
-//! - Only `files` reads files. If a reload fails, the previous configuration stays in use.
-//! - A key's contents appear in no error, log line or `Debug` output.
-//! - Only TLS 1.2 and 1.3 are supported, with rustls' default cipher suites.
+//! Such an application depends on this crate by name, and has had `ring` in every release, with or without default
+//! features. No crate of ours depends on it, so that other applications can do without `ring`.
 
-mod advice;
-mod authority;
-mod client;
-mod error;
-mod files;
-mod peers;
-mod pem;
-mod pin;
-mod rejections;
-mod self_signed;
-mod server;
-mod watch;
-mod x509;
-
-use std::sync::Arc;
-
-use rustls::crypto::CryptoProvider;
-
-pub use self::authority::{Authority, Identity, NODE_CERTIFICATE_DAYS, with_reissued};
-pub use self::client::{BlockingStream, Client, ClientMaterial, ClientOptions};
-pub use self::error::{Error, explain, is_expired, is_rejection};
-pub use self::files::{Files, Validity, alternative_names, read_text};
-pub use self::peers::{PeerCertificate, PeerFailure, Peers, PeersOptions};
-pub use self::pin::Pin;
-pub use self::server::{ClientCertificates, Protocols, ProtocolsError, Server, ServerOptions};
-pub use self::watch::{POLL_INTERVAL, Reload, watch};
-
-/// A connection's encrypted stream; either end.
-pub type Stream<S> = tokio_rustls::TlsStream<S>;
-
-/// The first byte of every TLS connection (a handshake record). No RESP, HTTP or peer connection starts with it.
-pub const FIRST_BYTE: u8 = 0x16;
-
-/// Returns the crypto provider. It is passed explicitly, because the process-wide default could be set twice.
-#[must_use]
-pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
+pub use quorate_tls_core::*;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use quorate_connection::{self as connection, Stop};
 use quorate_engine::CriticalTasks;
 use quorate_engine::metrics::Outcomes;
 use quorate_engine::session::{
@@ -24,8 +25,6 @@ use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::connection::{self, Stop};
-use super::meter;
 use super::tls::TlsAcceptor;
 use super::unix::UnixSocket;
 use crate::descriptors::{ConnectionLimit, ConnectionPermit};
@@ -63,6 +62,8 @@ pub(crate) struct ListenerOptions {
     pub(crate) drain_max: Duration,
     /// The connection limit, shared with other ports.
     pub(crate) connection_limit: ConnectionLimit,
+    /// False for an embedded node, which delivers push messages itself. Two tasks could reorder them.
+    pub(crate) delivers_pushes: bool,
 }
 
 /// Bound sockets for clients.
@@ -110,7 +111,9 @@ impl Listener {
         if let Some(socket) = unix {
             loops.spawn("client socket", accept_unix(socket, shared.clone()));
         }
-        loops.spawn("messages", deliver_messages(shared.clone()));
+        if options.delivers_pushes {
+            loops.spawn("messages", deliver_messages(shared.clone()));
+        }
         loops.spawn("connection threads", watch_threads(shared.clone()));
         loops.spawn("client settings", tick(shared));
         running.close();
@@ -156,7 +159,7 @@ impl<B: Backend> Shared<B> {
         let limit = if context.clients.len() >= context.clients_max(&tunables) {
             Some("maxclients")
         } else {
-            (!context.fits_connection(meter::fixed_bytes(is_tls)))
+            (!context.fits_connection(connection::fixed_bytes(is_tls)))
                 .then_some("the clients' share of the memory")
         };
         if let Some(limit) = limit {
