@@ -5,17 +5,18 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Mutex, PoisonError, mpsc};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use quorate_connection::{RUNTIME_SHUTDOWN_TIMEOUT, serve_session};
-use quorate_engine::session::{ClientOrigin, Session};
 use quorate_engine::{Node, Phase};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+use crate::NodeInternals;
 
 /// The buffer of each direction, in place of a socket's.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
@@ -91,13 +92,20 @@ pub(crate) struct Streams {
     threads: u64,
     drain: CancellationToken,
     tasks: TaskTracker,
+    /// Whether the server's listener already monitors the node's clients.
+    has_listener: bool,
     runtime: Mutex<Option<Handle>>,
 }
 
 impl Streams {
     #[cfg(feature = "server")]
-    pub(crate) fn new(threads: u64, drain: CancellationToken) -> Streams {
-        Streams { threads, drain, ..Streams::default() }
+    pub(crate) fn new(
+        threads: u64,
+        drain: CancellationToken,
+        tasks: TaskTracker,
+        has_listener: bool,
+    ) -> Streams {
+        Streams { threads, drain, tasks, has_listener, runtime: Mutex::default() }
     }
 
     pub(crate) fn open(&self, node: &Node) -> Connection {
@@ -111,9 +119,24 @@ impl Streams {
         }))
     }
 
-    /// Makes all connections finish the requests that they have received, and close.
-    pub(crate) fn drain(&self) {
+    /// Lets all connections finish the requests that they have received, and then stops their node.
+    pub(crate) async fn stop_with(&self, node: &NodeInternals) {
         self.drain.cancel();
+        let runtime = self.runtime.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(runtime) =
+            runtime.filter(|_| !self.tasks.is_empty() && !has_ended(&node.phase().borrow()))
+        {
+            let (node, tasks) = (node.clone(), self.tasks.clone());
+            // A task completes even if this future is dropped. It is cancelled if the node ends first.
+            let stopping = runtime.spawn(async move {
+                node.0.finish_streams(&tasks).await;
+                node.stop().await;
+            });
+            if stopping.await.is_ok() {
+                return;
+            }
+        }
+        node.stop().await;
     }
 
     fn runtime(&self, node: &Node) -> io::Result<Handle> {
@@ -127,7 +150,6 @@ impl Streams {
     fn start_runtime(&self, node: &Node) -> io::Result<Handle> {
         let (mut phase, drain, tasks) = (node.phase(), self.drain.clone(), self.tasks.clone());
         let until_closed = async move {
-            // The channel closes when the node is freed.
             let _ = phase.wait_for(has_ended).await;
             drain.cancel();
             tasks.close();
@@ -143,17 +165,18 @@ impl Streams {
         })?;
         let runtime = quorate_connection::runtime(self.threads)?;
         let handle = runtime.handle().clone();
+        if !self.has_listener {
+            let node = node.clone();
+            handle.spawn(async move { node.monitor_streams().await });
+        }
         sender.send(runtime).expect("the thread waits for its runtime");
         Ok(handle)
     }
 }
 
 async fn serve(node: Node, stream: DuplexStream, drain: CancellationToken) {
-    let mut session =
-        Session::new(Arc::new(node), ClientOrigin { local: true, fd: -1, ..ClientOrigin::default() });
-    session.trust();
     let (reader, writer) = tokio::io::split(stream);
-    serve_session(session, reader, writer, drain).await;
+    serve_session(node.stream_session(), reader, writer, drain).await;
 }
 
 fn has_ended(phase: &Phase) -> bool {

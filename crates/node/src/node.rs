@@ -171,7 +171,6 @@ impl Node {
             // `Server::stopped` reports a failure.
             return drop(server.stop().await);
         }
-        self.1.streams.drain();
-        self.0.stop().await;
+        self.1.streams.stop_with(&self.0).await;
     }
 }

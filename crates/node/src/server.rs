@@ -161,9 +161,10 @@ fn run(settings: &str, control: Control, announce: mpsc::Sender<Server>) -> Resu
 
     let running = Arc::new(OnceLock::new());
     let started = Arc::clone(&running);
-    let bound = move |Started { node, addresses, drain }| {
+    let bound = move |Started { node, addresses, drain, streams, has_listener }| {
         started.get_or_init(|| node.clone());
-        let frontends = Frontends { streams: Streams::new(threads, drain), server: Some(control.clone()) };
+        let streams = Streams::new(threads, drain, streams, has_listener);
+        let frontends = Frontends { streams, server: Some(control.clone()) };
         let node = Node(NodeInternals(node), Arc::new(frontends));
         // A dropped call has already requested the shutdown.
         let _ = announce.try_send(Server { node, addresses, control: control.clone() });

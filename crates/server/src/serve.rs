@@ -18,6 +18,7 @@ use quorate_engine::{
 use quorate_tls::{Peers, Reload, Server};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::admin::{self, AdminOptions, LocalNode};
 use crate::cluster::{Emulation, TlsPort};
@@ -122,6 +123,10 @@ pub struct Started {
     pub addresses: BoundAddresses,
     /// Cancelled when clients must finish their requests and disconnect.
     pub drain: CancellationToken,
+    /// For the tasks of in-memory connections. A graceful shutdown waits for them as for sockets.
+    pub streams: TaskTracker,
+    /// Whether it has a Redis port or socket.
+    pub has_listener: bool,
 }
 
 /// See [`Hooks::status`].
@@ -216,10 +221,13 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
             others.run("peer TLS ports", emulation.clone().poll_tls_ports());
         }
     }
+    let streams = TaskTracker::new();
     (hooks.bound)(Started {
         node: node.clone(),
         addresses: ports.bound(node.peer_addr()),
         drain: clients.stop.child_token(),
+        streams: streams.clone(),
+        has_listener: ports.resp.is_some(),
     });
     if let Some(mut listener) = ports.resp {
         listener.options.delivers_pushes = !hooks.is_embedded;
@@ -284,7 +292,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         if !has_failed {
             node.drain().await;
         }
-        clients.shutdown().await;
+        tokio::join!(biased; clients.shutdown(), node.finish_streams(&streams));
         others.shutdown().await;
         services.stop(!has_failed && !is_starting).await;
         // Stopped late, so that it keeps redirecting clients to other nodes.

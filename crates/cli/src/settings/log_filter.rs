@@ -25,7 +25,11 @@ const TARGETS: [&str; 11] = [
     "script",
 ];
 /// The prefixes under which modules logged in earlier releases, and today's.
-const MOVED: [(&str, &str); 2] = [("quorate::", "quorate_engine::"), ("quorate_tls::", "quorate_tls_core::")];
+const MOVED: [(&str, &str); 3] = [
+    ("quorate_engine::parts::backup", "quorate_engine::parts::log_access::backup"),
+    ("quorate::", "quorate_engine::"),
+    ("quorate_tls::", "quorate_tls_core::"),
+];
 
 /// The value to store for a level, or for directives separated by commas, semicolons or whitespace.
 pub(super) fn parse(text: &str) -> Result<String, ValueError> {

@@ -126,10 +126,10 @@ mod tests {
     fn consensus_continues_during_a_long_command_or_a_long_read() {
         let runtime = Runtime::new().expect("threads");
         let node = runtime.block_on(single_node(SystemClock));
-        let command = node.inner.shared.write();
+        let command = node.inner.common.shared.write();
         assert!(is_responsive(&node), "a command is applied");
         drop(command);
-        assert!(node.inner.shared.read(|_| is_responsive(&node)), "a client reads");
+        assert!(node.inner.common.shared.read(|_| is_responsive(&node)), "a client reads");
         runtime.block_on(node.kill());
     }
 }

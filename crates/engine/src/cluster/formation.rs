@@ -376,10 +376,10 @@ mod tests {
         serving.expect("it joins").expect("it serves");
 
         all.remove(&4);
-        let peers = &one.inner.peers;
+        let peers = &one.inner.common.peers;
         let cluster = peers.transport().identity().cluster;
         assert!(first_members(1, &all, peers, cluster, &Addresses::default()).await.is_none());
-        assert_eq!(three.inner.peers.transport().identity().cluster, 0);
+        assert_eq!(three.inner.common.peers.transport().identity().cluster, 0);
         for node in [one, two, three] {
             node.kill().await;
         }
@@ -394,7 +394,7 @@ mod tests {
         // The only message that node 1 sent before it lost its disk.
         let form = Form { cluster: format!("{:032x}", 7), restore: Default::default() };
         // The first reply is lost, because a node closes its connections when it gets an identity.
-        while three.inner.peers.call_address::<()>(&peers[&2], FORM, &form, RPC_TIMEOUT).await.is_err() {
+        while three.inner.common.peers.call_address::<()>(&peers[&2], FORM, &form, RPC_TIMEOUT).await.is_err() {
             tokio::task::yield_now().await;
         }
 

@@ -15,6 +15,7 @@ mod monitoring;
 pub(crate) mod released;
 mod service;
 mod start;
+mod streams;
 mod undo;
 
 pub use self::handle::{LogStats, Node};

@@ -84,6 +84,7 @@ impl Inner {
             membership: config.options.membership.clone(),
             addresses: config.options.announce.clone(),
             blocking: tasks.blocking(),
+            awaited: config.is_embedded.then(|| tasks.tracker()),
             node: status.clone(),
         };
         let (directory, remembered) = bootstrap.open_data_dir(&disk, &restore).await?;

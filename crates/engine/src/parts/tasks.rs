@@ -150,6 +150,10 @@ impl Tasks {
         self.stop.clone()
     }
 
+    pub(crate) fn tracker(&self) -> TaskTracker {
+        self.tracker.clone()
+    }
+
     pub(crate) fn critical(&self) -> &CriticalTasks {
         &self.critical
     }

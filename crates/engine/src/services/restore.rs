@@ -25,6 +25,7 @@ use quorate_recovery::{FirstSnapshot, RestoreReport, RestoreSource, Stage};
 use quorate_service::Blocking;
 use quorate_storage::{DataDir, DirLock, Disk, Staged, Staging};
 use tokio::sync::oneshot;
+use tokio_util::task::TaskTracker;
 
 use crate::cluster::formation::{self, Membership};
 use crate::membership::admin::Addresses;
@@ -72,6 +73,8 @@ pub(crate) struct Restore {
     /// The node's advertised addresses.
     pub(crate) addresses: Addresses,
     pub(crate) blocking: Blocking,
+    /// What the shutdown of an embedded node waits for. Its process lives on, and a restore keeps the directory locked.
+    pub(crate) awaited: Option<TaskTracker>,
     pub(crate) node: Arc<dyn StartingNode>,
 }
 
@@ -176,16 +179,18 @@ impl Restore {
         Ok(())
     }
 
-    /// Runs long, blocking work on a thread that no shutdown waits for.
+    /// Runs long, blocking work on a thread that a shutdown does not cancel.
     async fn detached<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         if self.blocking == Blocking::Inline {
             return Ok(work());
         }
         let (done, result) = oneshot::channel();
         let thread = std::thread::Builder::new().name("quorate-restore".into()).stack_size(STACK_BYTES);
+        let running = self.awaited.as_ref().map(TaskTracker::token);
         thread.spawn(move || {
             // The node may have stopped meanwhile.
             let _ = done.send(work());
+            drop(running);
         })?;
         result.await.map_err(|_| io::Error::other("the restore thread panicked"))
     }

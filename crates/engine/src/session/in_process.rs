@@ -8,14 +8,25 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_resp::Protocol;
 
+use super::login::Trust;
 use super::{Backend, ClientOrigin, ReadMode, Session};
 
 impl<B: Backend> Session<B> {
-    /// Opens a trusted session that speaks RESP3.
-    pub(crate) fn in_process(backend: Arc<B>, read_mode: ReadMode) -> Session<B> {
+    /// Opens the session of an in-memory connection. Apart from its login, it is that of a network client.
+    pub(crate) fn of_stream(backend: Arc<B>) -> Session<B> {
+        Session::trusted(backend, Trust::Stream)
+    }
+
+    fn trusted(backend: Arc<B>, trust: Trust) -> Session<B> {
         let mut session =
             Session::new(backend, ClientOrigin { local: true, fd: -1, ..ClientOrigin::default() });
-        session.trust();
+        session.login.trust(&session.client, trust);
+        session
+    }
+
+    /// Opens a trusted session that speaks RESP3.
+    pub(crate) fn in_process(backend: Arc<B>, read_mode: ReadMode) -> Session<B> {
+        let mut session = Session::trusted(backend, Trust::Caller);
         session.set_read_mode(read_mode);
         session.set_protocol(Protocol::Resp3);
         session.client.partial_scripts.enable();

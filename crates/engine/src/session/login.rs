@@ -8,12 +8,21 @@ use quorate_commands::{Command, User, Users};
 
 use super::{ConnectedClient, Tunables};
 
+/// Why a connection is exempt from ACLs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trust {
+    /// The application calls the session directly.
+    Caller,
+    /// The application has an in-memory connection, and has not logged in as a user.
+    Stream,
+}
+
 #[derive(Debug)]
 pub(super) struct Login {
     user: Arc<User>,
     is_restricted: bool,
     is_authenticated: bool,
-    is_trusted: bool,
+    trust: Option<Trust>,
     awaits_startup: bool,
     is_protected: bool,
 }
@@ -27,7 +36,7 @@ impl Login {
             user: Arc::clone(user),
             is_restricted: !user.is_unrestricted(),
             is_authenticated: tunables.default_is_open && !awaits_startup,
-            is_trusted: false,
+            trust: None,
             awaits_startup,
             is_protected: false,
         }
@@ -43,9 +52,9 @@ impl Login {
         self.is_restricted
     }
 
-    /// Whether this is an in-process caller, which is exempt from ACLs.
-    pub(super) fn is_trusted(&self) -> bool {
-        self.is_trusted
+    /// Whether this is an in-process caller, on its own thread and without a client library.
+    pub(super) fn is_direct_caller(&self) -> bool {
+        self.trust == Some(Trust::Caller)
     }
 
     /// Whether the client connected before the node had caught up, so that its authentication is still undecided.
@@ -78,14 +87,15 @@ impl Login {
 
     pub(super) fn authenticate(&mut self, client: &ConnectedClient, user: Arc<User>) {
         self.is_authenticated = true;
+        self.trust.take_if(|trust| *trust == Trust::Stream);
         client.note_login();
         self.set_user(client, user);
     }
 
-    pub(super) fn trust(&mut self, client: &ConnectedClient) {
+    pub(super) fn trust(&mut self, client: &ConnectedClient, trust: Trust) {
         self.awaits_startup = false;
-        self.is_trusted = true;
         self.authenticate(client, Arc::clone(Users::default().default_user()));
+        self.trust = Some(trust);
     }
 
     pub(super) fn defer_protected_mode(&mut self, tunables: &Tunables) {
@@ -101,15 +111,15 @@ impl Login {
 
     /// Returns to the default user, for `RESET`.
     pub(super) fn reset(&mut self, client: &ConnectedClient, tunables: &Tunables) {
-        self.is_authenticated = self.is_trusted || tunables.default_is_open && !self.awaits_startup;
-        if !self.is_trusted {
+        self.is_authenticated = self.trust.is_some() || tunables.default_is_open && !self.awaits_startup;
+        if self.trust.is_none() {
             self.set_user(client, Arc::clone(tunables.users.default_user()));
         }
     }
 
     /// Reloads the user after a change of the users. Closes the connection if the user was deleted.
     pub(super) fn refresh_user(&mut self, client: &ConnectedClient, users: &Users) {
-        if self.is_trusted {
+        if self.trust.is_some() {
             return;
         }
         match users.get(self.user.name()) {

@@ -197,7 +197,7 @@ impl<B: Backend> Session<B> {
 
     /// Grants all permissions. For in-process callers, which own the node anyway.
     pub fn trust(&mut self) {
-        self.login.trust(&self.client);
+        self.login.trust(&self.client, login::Trust::Caller);
     }
 
     /// Subjects a remote client to `protected-mode` once the node knows its password. For a client that the listener

@@ -48,7 +48,7 @@ impl<B: Backend> Session<B> {
             Ok(now) => loop {
                 self.backend.wait_to_read().await;
                 // An in-process client runs on its caller's thread, which may not be allowed to hand over its tasks.
-                let done = match self.read_slice(now, started, self.login.is_trusted()) {
+                let done = match self.read_slice(now, started, self.login.is_direct_caller()) {
                     0 => Box::pin(self.read_slice_on_script_thread(now, started)).await,
                     done => done,
                 };

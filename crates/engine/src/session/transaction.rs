@@ -235,7 +235,7 @@ impl<B: Backend> Session<B> {
         if is_data_read && self.needs_timestamp(|state, by| any_reads_due_key(&group, state, by)) {
             self.backend.commit_tick().await;
         }
-        let needs_thread = !self.login.is_trusted()
+        let needs_thread = !self.login.is_direct_caller()
             && group.iter().any(|slot| slot.any_command(|command| command.runs_script));
         let Session { backend, client, seed, output, .. } = self;
         let permit = if needs_thread { Some(backend.context().script_threads.acquire().await) } else { None };

@@ -159,7 +159,9 @@ impl<B: Backend> Session<B> {
     /// error, and has no library that repeats commands for it.
     fn would_mislead(&self, command: &Command, is_silent: bool) -> bool {
         is_silent
-            || sets_up_connection(command) && !self.login.is_trusted() && !Mutation::SetupRejected.is_on()
+            || sets_up_connection(command)
+                && !self.login.is_direct_caller()
+                && !Mutation::SetupRejected.is_on()
     }
 
     /// Replies to a request that was not admitted.

@@ -63,6 +63,8 @@ async fn a_connection_is_trusted_and_listed() {
         assert_eq!(exchange(&mut stream, line).await, "+OK", "{line}");
     }
     assert!(exchange(&mut stream, "DEL key").await.starts_with("-NOPERM"));
+    run(&client, "ACL SETUSER reader +del").await;
+    assert_eq!(exchange(&mut stream, "DEL key").await, ":1");
 
     let list = run(&client, "CLIENT LIST").await;
     assert!(list.as_str().unwrap().contains(" addr= laddr= fd=-1 name=inside "), "{list:?}");
@@ -107,4 +109,19 @@ async fn connections_close_when_their_node_stops_or_fails() {
         assert_eq!(read_to_end(node.connect()).await, "");
         site.stop().await;
     }
+}
+
+/// Stops a node during a pipeline whose writes each take a commit.
+pub(crate) async fn assert_stop_finishes_pipeline(node: &quorate::Node) {
+    let mut stream = node.connect();
+    stream.write_all("WATCH other\r\nINCR count\r\n".repeat(30).as_bytes()).await.unwrap();
+    until(async || node.client().get("count").await.unwrap().is_some()).await;
+    let (replies, ()) = tokio::join!(read_to_end(stream), node.stop());
+    assert!(replies.ends_with(":30\r\n"), "{replies}");
+}
+
+#[tokio::test]
+async fn a_stop_finishes_the_received_requests() {
+    let site = Site::single().await;
+    assert_stop_finishes_pipeline(&site.nodes[0]).await;
 }

@@ -152,3 +152,9 @@ async fn a_dropped_stop_continues_and_serves_during_the_shutdown_delay() {
     completes(server.stopped()).await.unwrap();
     assert!(matches!(*server.node().phase().borrow(), Phase::Stopped));
 }
+
+#[tokio::test]
+async fn a_stop_finishes_the_requests_of_in_memory_connections() {
+    let dir = TempDir::new().unwrap();
+    crate::connections::assert_stop_finishes_pipeline(serving(&single(dir.path())).await.node()).await;
+}

@@ -55,12 +55,12 @@ async fn check_restored(nodes: [Node; 3]) -> Lineage {
     let lineage = nodes[0].lineage().expect("a restored cluster");
     for node in &nodes {
         tokio::time::timeout(TIMEOUT, node.serving()).await.expect("in time").expect("it serves");
-        tokio::time::timeout(TIMEOUT, node.inner.shared.wait_applied(lineage.index + 1))
+        tokio::time::timeout(TIMEOUT, node.inner.common.shared.wait_applied(lineage.index + 1))
             .await
             .expect("in time");
-        assert_eq!(node.inner.shared.read_async(|replicated| replicated.state.users.len()).await, 2);
+        assert_eq!(node.inner.common.shared.read_async(|replicated| replicated.state.users.len()).await, 2);
         assert_eq!(node.lineage(), Some(lineage));
-        assert!(!node.inner.config.options.data_dir.join("restore").exists());
+        assert!(!node.inner.common.config.options.data_dir.join("restore").exists());
     }
     for node in nodes {
         node.kill().await;
@@ -76,7 +76,7 @@ async fn a_founder_that_lost_its_disk_after_form_cannot_form_an_empty_cluster() 
     // The only message that node 1 sent before it lost its disk.
     let restore = RestoreStatus { lineage: Some(lineage), at_start: false };
     let form = Form { cluster: format!("{:032x}", 7), restore };
-    while three.inner.peers.call_address::<()>(&site.peers[&2], FORM, &form, TIMEOUT).await.is_err() {
+    while three.inner.common.peers.call_address::<()>(&site.peers[&2], FORM, &form, TIMEOUT).await.is_err() {
         tokio::task::yield_now().await;
     }
     let one = site.start(1, None).await;
@@ -96,7 +96,7 @@ async fn a_restored_node_rejects_the_form_of_a_founder_that_knows_no_restores() 
     let (two, three) = (site.start(2, None).await, site.start(3, None).await);
     wait_reported(&two, "waiting for all peers").await;
     let form = Form { cluster: format!("{:032x}", 7), restore: RestoreStatus::default() };
-    let reply = three.inner.peers.call_address::<()>(&site.peers[&2], FORM, &form, TIMEOUT).await;
+    let reply = three.inner.common.peers.call_address::<()>(&site.peers[&2], FORM, &form, TIMEOUT).await;
     let error = reply.expect_err("an empty cluster").to_string();
     assert!(error.contains("node 2 expects a restore"), "{error}");
     two.kill().await;

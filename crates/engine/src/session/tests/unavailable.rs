@@ -148,6 +148,11 @@ async fn a_connection_that_cannot_be_set_up_is_closed() {
     let mut embedded = client_in(failing, false).await;
     embedded.session.trust();
     check(&mut embedded, &[("WATCH a", "-CLUSTERDOWN No leader|")]).await;
+
+    let mut stream = client_in(failing, false).await;
+    stream.session = crate::session::Session::of_stream(stream.backend());
+    stream.run("WATCH a").await;
+    assert!(stream.closed, "a client library may have pipelined the transaction");
 }
 
 #[tokio::test(start_paused = true)]
