@@ -115,7 +115,7 @@ mod tests {
     /// Returns whether the consensus thread stays responsive for long enough that each periodic task has run.
     fn is_responsive(node: &Node) -> bool {
         let (done, finished) = std::sync::mpsc::channel();
-        node.inner.tasks.handle.spawn(async move {
+        node.inner.tasks.spawn_detached(async move {
             tokio::time::sleep(Duration::from_millis(1500)).await;
             let _ = done.send(());
         });

@@ -17,7 +17,7 @@ pub(crate) struct Inner {
     pub(crate) common: Common,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) storage: Arc<Storage>,
-    pub(super) replication: ReplicationCell,
+    pub(crate) replication: ReplicationCell,
     pub(super) memory: Arc<Memory>,
     pub(crate) status: Arc<Status>,
     pub(super) cluster: ClusterCell,
@@ -26,7 +26,7 @@ pub(crate) struct Inner {
     pub(super) supervisor: Arc<Supervisor>,
     pub(super) member: Arc<Member>,
     pub(super) log_access: Arc<LogAccess>,
-    pub(super) tasks: Tasks,
+    pub(crate) tasks: Tasks,
 }
 
 impl Inner {

@@ -385,7 +385,7 @@ mod tests {
     /// A cluster of one.
     async fn start(clock: Suspended) -> (Node, ReadIndexSource) {
         let node = single_node(clock).await;
-        let source = node.inner.replication.get().expect("it serves").source.clone();
+        let source = node.inner.replication.get().expect("it serves").read_index_source();
         (node, source)
     }
 

@@ -19,6 +19,11 @@ const TOO_STALE: &str =
     "CLUSTERDOWN This node has had no contact with a leader within staleness-max; the read would be stale";
 
 impl Replication {
+    #[cfg(test)]
+    pub(crate) fn read_index_source(&self) -> super::ReadIndexSource {
+        self.source.clone()
+    }
+
     /// Waits until this node has applied a new read index. Returns the earliest time to read at.
     pub(crate) fn wait_read_index(&self) -> impl Future<Output = Result<Millis, Failure>> {
         self.read_index.wait(false)
