@@ -53,6 +53,8 @@ impl ServerContext {
     /// Closes the connections of deleted users, and those with subscriptions that are now forbidden. Notifies the other
     /// connections of changed users.
     pub(crate) fn apply_user_changes(&self, before: &Users, now: &Users) {
+        // First, so that each subscription is checked either here or when it is registered.
+        self.notifications.set_users(now);
         for user in before.iter() {
             let next = now.get(user.name()).filter(|next| next.born() == user.born());
             if next.is_some_and(|next| Arc::ptr_eq(next, user)) {

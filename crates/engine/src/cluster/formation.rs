@@ -394,7 +394,8 @@ mod tests {
         // The only message that node 1 sent before it lost its disk.
         let form = Form { cluster: format!("{:032x}", 7), restore: Default::default() };
         // The first reply is lost, because a node closes its connections when it gets an identity.
-        while three.inner.common.peers.call_address::<()>(&peers[&2], FORM, &form, RPC_TIMEOUT).await.is_err() {
+        while three.inner.common.peers.call_address::<()>(&peers[&2], FORM, &form, RPC_TIMEOUT).await.is_err()
+        {
             tokio::task::yield_now().await;
         }
 

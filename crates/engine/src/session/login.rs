@@ -74,6 +74,11 @@ impl Login {
         !self.is_authenticated && !tunables.default_is_open
     }
 
+    /// Returns the user, if changes of the users apply to this connection.
+    pub(super) fn revocable_user(&self) -> Option<Arc<User>> {
+        self.trust.is_none().then(|| Arc::clone(&self.user))
+    }
+
     /// Returns the user, if it is restricted.
     pub(super) fn restricted_user(&self) -> Option<Arc<User>> {
         self.is_restricted.then(|| Arc::clone(&self.user))

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::{Args, Command, Error, SUBSCRIPTION_BYTES_MAX, SubscriptionKind};
+use quorate_commands::{Args, Command, Error, SUBSCRIPTION_BYTES_MAX, SubscriptionKind, User};
 use quorate_resp::{Protocol, Reply};
 
 use super::backend::Backend;
@@ -146,7 +146,7 @@ impl<B: Backend> Session<B> {
             self.pending.push(Slot::Ready(change.confirmation));
         } else {
             change
-                .into_slots(&self.client, notifications)
+                .into_slots(&self.client, self.login.revocable_user(), notifications)
                 .into_iter()
                 .for_each(|slot| self.pending.push(slot));
         }
@@ -156,7 +156,12 @@ impl<B: Backend> Session<B> {
 
 impl Change {
     /// Returns the slots that register the change on this node, and count it in the log.
-    fn into_slots(self, client: &Registration, notifications: &Arc<Notifications>) -> [Slot; 2] {
+    fn into_slots(
+        self,
+        client: &Registration,
+        user: Option<Arc<User>>,
+        notifications: &Arc<Notifications>,
+    ) -> [Slot; 2] {
         let Change { kind, adds, names, confirmation } = self;
         let counts: Vec<_> =
             names.iter().map(|name| (kind, name.clone(), if adds { 1 } else { -1 })).collect();
@@ -164,6 +169,10 @@ impl Change {
         let register = Action::new(move |effects| {
             guard.disarm();
             effects.push(Notification::Subscribers(Box::new(move |subscribers, limits| {
+                // The user may have changed while the subscription was committing.
+                if adds && user.is_some_and(|user| subscribers.is_forbidden(&user, kind, &names)) {
+                    client.revoke();
+                }
                 subscribers.change(&client, kind, adds, names, confirmation, limits);
             })));
         });
@@ -200,7 +209,7 @@ impl Subscriptions {
         let slots = all.filter(|(_, names)| !names.is_empty()).flat_map(|(kind, names)| {
             let change =
                 Change { kind, adds: false, names: names.into_iter().collect(), confirmation: Bytes::new() };
-            change.into_slots(client, &context.notifications)
+            change.into_slots(client, None, &context.notifications)
         });
         let slots: Vec<_> = slots.collect();
         match backend.write(slots.into()).await {

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_commands::{Event, EventClasses, Message, State, SubscriptionKind};
+use quorate_commands::{Event, EventClasses, Message, State, SubscriptionKind, Users};
 use quorate_keyspace::Changes;
 use quorate_mutations::Mutation;
 use quorate_raft::NodeId;
@@ -183,6 +183,11 @@ impl Notifications {
         if owes {
             self.counts_changed.notify_one();
         }
+    }
+
+    /// Sets the users against which subscriptions are checked when they are registered.
+    pub(crate) fn set_users(&self, users: &Users) {
+        self.subscribers.lock().set_users(users.clone());
     }
 
     /// Returns whether any subscription of `client` satisfies the predicate.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use quorate_commands::{Event, EventClasses, Message, SubscriptionKind, pattern_matches};
+use quorate_commands::{Event, EventClasses, Message, SubscriptionKind, User, Users, pattern_matches};
 use quorate_keyspace::Changes;
 use quorate_mutations::Mutation;
 use quorate_resp::{Protocol, Reply};
@@ -32,6 +32,8 @@ pub(crate) struct Subscribers {
     needs_recount: bool,
     /// The client that caused the next changes, for `NOLOOP`.
     author: Option<u64>,
+    /// The users as of their last change.
+    users: Users,
 }
 
 /// A message, encoded lazily once per protocol.
@@ -41,6 +43,18 @@ struct Encoded<'a> {
 }
 
 impl Subscribers {
+    pub(super) fn set_users(&mut self, users: Users) {
+        self.users = users;
+    }
+
+    /// Returns whether `user` has lost its access to one of these names.
+    pub(crate) fn is_forbidden(&self, user: &User, kind: SubscriptionKind, names: &[Bytes]) -> bool {
+        let is_pattern = kind == SubscriptionKind::Pattern;
+        self.users
+            .get(user.name())
+            .is_some_and(|now| !names.iter().all(|name| now.may_listen(name, is_pattern)))
+    }
+
     /// Adds or removes subscriptions that a connection has logged, and pushes the confirmation to it.
     pub(crate) fn change(
         &mut self,

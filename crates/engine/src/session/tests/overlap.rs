@@ -158,3 +158,20 @@ async fn a_write_that_looks_like_a_no_op_follows_a_submitted_write_to_its_key() 
     assert!(second.takes(&["EXPIRE k 60"]).await);
     assert_eq!(release(&mut second).await, ":1|");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_does_not_survive_a_revocation_that_commits_before_it() {
+    for (rules, is_revoked) in [("resetchannels", true), ("resetchannels &news", false)] {
+        for command in ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"] {
+            let mut client = held("ACL SETUSER u on >pw &* +@all\nAUTH u pw").await;
+            let mut admin = TestClient::to(&client.backend());
+            let change = format!("ACL SETUSER u {rules}");
+            let subscribe = async {
+                assert!(client.takes(&[&format!("{command} news")]).await);
+                release(&mut client).await;
+            };
+            assert_eq!(tokio::join!(biased; admin.run(&change), subscribe).0, "+OK|");
+            assert_eq!(client.session.client().is_revoked(), is_revoked, "{command} behind {rules}");
+        }
+    }
+}
