@@ -243,7 +243,7 @@ async fn full_batches_are_sent_concurrently_up_to_the_limit() {
     all_replied(tasks).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_batch_has_no_more_requests_than_versions() {
     let limits = Limits { batch_bytes_eager: 1, batch_bytes_max: MESSAGE_BYTES_MAX, ..Limits::default() };
     let batcher = batcher(limits);
