@@ -213,7 +213,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_starting_node_learns_the_last_committed_entry() {
         let node = single_node(SystemClock).await;
-        let source = &node.inner.replication.get().expect("it serves").source;
+        let source = &node.inner.replication.get().expect("it serves").read_index_source();
         let committed = source.raft.committed();
         assert!(committed.is_some());
 
