@@ -32,7 +32,7 @@ def write_everything(cluster: Cluster, prefix: str) -> None:
         to("ACL", "SETUSER", user, *rules)
     data.round(to, prefix)
     to("GEOADD", prefix + "globe", *PLACE, "far", -90, -59, "near")
-    search = ("FROMLONLAT", *ANTIPODE, "BYBOX", 50_000, 50_000, "km", "COUNT", 1, "STOREDIST")
+    search = ("FROMLONLAT", *ANTIPODE, "BYBOX", 50_000, 50_000, "km", "ASC", "COUNT", 1)
     to("GEOSEARCHSTORE", prefix + "nearest", prefix + "globe", *search)
     to("EVAL", STORE_EDGE_VALUES, 1, prefix + "edges")
     for lines in zip(*(client("LRANGE", prefix + "edges", 0, -1) for client in clients), strict=True):
