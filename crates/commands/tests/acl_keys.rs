@@ -197,7 +197,7 @@ fn every_key_that_is_read_or_written_was_checked() {
         let runs_here = matches!(command.route, Route::Read(_) | Route::Write(_)) && !command.runs_script;
         if runs_here && (names_keys || !command.keys.is_empty()) {
             tried += 1;
-            match check_command(State::PARSED_KEYS, command) {
+            match check_command(quorate_commands::FEATURE_LEVEL_MAX, command) {
                 Ok(succeeded) => effective += usize::from(succeeded > 0),
                 Err(failure) => failures.push(failure),
             }
