@@ -37,7 +37,9 @@ async fn cluster_doctor_and_backup_work_against_an_embedded_server() {
 
     let doctor = run("doctor --json");
     assert!(doctor.out.contains("no-fault-tolerance"), "two voters survive no failure: {}", doctor.printed());
-    run(&format!("backup {}", dir.path().join("backup").display())).expect(0, "1 keys");
+    let backup = dir.path().join("backup");
+    run(&format!("backup {}", backup.display())).success();
+    assert_eq!(run_quorate(&format!("verify {} --json", backup.display())).json()["keys"], 1);
     let (old, new) = tokio::join!(old.stop(), new.stop());
     old.and(new).unwrap();
 }
