@@ -439,7 +439,9 @@ class RealChanges(unittest.TestCase):
         self.assertEqual(self.outdated("crates/server/src/lib.rs") & (suites | long_runs), suites)
         for crate in ("raft", "storage", "machine", "engine"):
             self.assertLessEqual(suites | hours | benchmarks, self.outdated(f"crates/{crate}/src/lib.rs"))
-        for crate, expected in (("history", hours), ("load", benchmarks), ("keyspace", compiled)):
+        library = self.named("benchmark: the library")
+        outdated = {"history": hours, "load": benchmarks - library, "node": library, "keyspace": compiled}
+        for crate, expected in outdated.items():
             self.assertEqual(self.outdated(f"crates/{crate}/src/lib.rs") & long_runs, expected)
 
     def test_every_key_applies_to_a_step(self) -> None:
