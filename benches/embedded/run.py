@@ -20,7 +20,6 @@ import sys
 from typing import Any
 
 sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / name) for name in ("benches", "tests")]
-from awake import cpus_awake
 from conditions import durable_write_us
 from harness import Process, until
 from servers import START_TIMEOUT, Testbed, rounded, spread, table
@@ -81,17 +80,16 @@ def measure(servers: Testbed, options: argparse.Namespace) -> Rates:
         return request(find(servers, ports[store], store == "Redis" or options.client == "leader"), line)
 
     stores, rates = list(ports), collections.defaultdict(list)
-    with cpus_awake():
-        for store in stores:
-            run(store, "fill")
-            for call, tasks in reversed(WORKLOADS):
-                run(store, f"{call} {tasks} {WARM_UP_MS}")
-        for number in range(options.rounds):
-            # The order rotates, so that no store always runs first.
-            first = number % len(stores)
-            for call, tasks in WORKLOADS:
-                for store in stores[first:] + stores[:first]:
-                    rates[call, tasks, store].append(run(store, f"{call} {tasks} {round(options.seconds * 1000)}"))
+    for store in stores:
+        run(store, "fill")
+        for call, tasks in reversed(WORKLOADS):
+            run(store, f"{call} {tasks} {WARM_UP_MS}")
+    for number in range(options.rounds):
+        # The order rotates, so that no store always runs first.
+        first = number % len(stores)
+        for call, tasks in WORKLOADS:
+            for store in stores[first:] + stores[:first]:
+                rates[call, tasks, store].append(run(store, f"{call} {tasks} {round(options.seconds * 1000)}"))
     return rates
 
 
