@@ -420,11 +420,11 @@ fn embedding_examples_match_the_doctests() {
     let shown = comments.filter(|line| !line.starts_with(" # "));
     let compiled: String =
         shown.map(|line| line.strip_prefix(' ').unwrap_or(line).to_owned() + "\n").collect();
-    let page = read("docs/embedding.md");
+    let page = read("docs/embedding.md") + &read("README.md");
     let examples: Vec<_> =
         page.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     assert!(!examples.is_empty(), "the page has examples");
     for example in examples {
-        assert!(compiled.contains(example), "this example of docs/embedding.md is no doctest:\n{example}");
+        assert!(compiled.contains(example), "this example of the library is no doctest:\n{example}");
     }
 }
