@@ -43,8 +43,8 @@ async fn main() -> Result<()> {
     tokio::select! {
         result = http => result?,
         result = server.stopped() => result?,
-        () = keep_running("worker", || jobs::work(node)) => {}
-        () = keep_running("reports", || reports::publish(node)) => {}
+        () = keep_running(node, "worker", || jobs::work(node)) => {}
+        () = keep_running(node, "reports", || reports::publish(node)) => {}
     }
     // Transfers leadership, and uploads the last writes to the archive.
     Ok(server.stop().await?)
@@ -55,10 +55,12 @@ async fn ready(State(node): State<Node>) -> Result<(), (StatusCode, String)> {
     node.readiness().map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason.to_string()))
 }
 
-/// Restarts a background task whenever it ends, as it does without a quorum.
-async fn keep_running(name: &str, task: impl AsyncFn() -> Result<()>) {
+/// Starts a background task once the node is ready, and again whenever it ends, as it does without a quorum.
+async fn keep_running(node: &Node, name: &str, task: impl AsyncFn() -> Result<()>) {
     loop {
-        if let Err(error) = task().await {
+        if node.readiness().is_ok()
+            && let Err(error) = task().await
+        {
             tracing::warn!(name, %error, "restarting a task");
         }
         tokio::time::sleep(RETRY_BACKOFF).await;
