@@ -153,9 +153,8 @@ impl Run {
     /// Checks that the change that was confirmed before the outage is still there.
     pub(crate) fn check_confirmation(&mut self) -> Result<(), String> {
         let Some(confirmation) = self.confirmation else { return Ok(()) };
-        let (number, node) = self.any_node().ok_or("no node is running")?;
-        let read = execute_until_ok(node.client(), confirmation.query(), ACCEPTANCE_INTERVAL);
-        if self.complete("the confirmed change is read", number, read)? == Value::Null {
+        let query = confirmation.query().iter().map(ToString::to_string).collect();
+        if self.read_on_any_node("the confirmed change is read", query, ACCEPTANCE_INTERVAL)? == Value::Null {
             return Err(format!("a change that was confirmed to be on disk is lost: {confirmation:?}"));
         }
         Ok(())

@@ -14,7 +14,6 @@ use crate::clients::{Clients, REPLY_TIMEOUT, RETRY_BACKOFF, SimConnection, open_
 use crate::invariants::order;
 use crate::run::Run;
 use crate::sim::network;
-use crate::waiting::execute_until_ok;
 use crate::world::{Seeds, between};
 
 /// A client gives up at this many outstanding replies. They fit into the smallest window, so a node never has to hold
@@ -223,9 +222,7 @@ impl Run {
         })?;
         let mut command = vec!["MGET".to_owned()];
         command.extend(pipelines.iter().map(|pipeline| pipeline.key.clone()));
-        let (number, node) = self.any_node().ok_or("no node is running")?;
-        let read = async move { execute_until_ok(node.client(), &command, RETRY_BACKOFF).await };
-        let values = self.complete("the keys of the pipelines are read", number, read)?;
+        let values = self.read_on_any_node("the keys of the pipelines are read", command, RETRY_BACKOFF)?;
         for (pipeline, value) in pipelines.iter().zip(values.as_array().expect("MGET replies with an array"))
         {
             let output = network::with(|network| network.take_recording(pipeline.node_end));

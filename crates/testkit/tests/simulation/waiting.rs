@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_engine::{Client, Value};
+use quorate_engine::{Client, Phase, Value};
 
 use crate::run::{RECOVERY_TIMEOUT, Run};
 use crate::sim;
@@ -75,6 +75,28 @@ impl Run {
         let result = self.spawn_task(host, task);
         self.until(what, RECOVERY_TIMEOUT, |_| result.lock().is_some())?;
         Ok(result.lock().take().expect("it was just seen"))
+    }
+
+    /// Repeats a read on a random node until it succeeds. A delayed admin call can remove that node even after the last
+    /// fault, and another one then takes over.
+    pub(crate) fn read_on_any_node(
+        &mut self,
+        what: &str,
+        command: Vec<String>,
+        backoff: Duration,
+    ) -> Result<Value, String> {
+        loop {
+            let (number, node) = self.any_node().ok_or("no node is running")?;
+            let (phase, command) = (node.phase(), command.clone());
+            let reply = self
+                .spawn_task(number, async move { execute_until_ok(node.client(), &command, backoff).await });
+            self.until(what, RECOVERY_TIMEOUT, |_| {
+                reply.lock().is_some() || matches!(*phase.borrow(), Phase::Removed { .. })
+            })?;
+            if let Some(value) = reply.lock().take() {
+                return Ok(value);
+            }
+        }
     }
 }
 
