@@ -74,6 +74,8 @@ async fn stopping_the_node_archives_its_last_writes_for_restore_from() {
     let (dir, archive) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let backup = format!("archive = {0:?}\nrestore-from = {0:?}\narchive-interval = '1h'", archive.path());
     let first = serving(&(single(&dir.path().join("first")) + &backup)).await;
+    // A last upload continues an archive, but does not start one.
+    until(async || get(&first, "/v1/archive").await.contains(r#""restorable":[{"#)).await;
     first.node().client().set("key", "value").await.unwrap();
     first.node().stop().await;
 
