@@ -68,7 +68,11 @@ async fn use_and_stop(node: Node, marker: &Arc<()>, kept: &mut Vec<Connection>) 
     let starts = client.incr("starts", 1).await.unwrap();
     let _subscription = client.subscribe(&["news"]).await.unwrap();
     let _lock = client.lock(starts.to_string(), TIMEOUT).await.unwrap();
-    kept.extend([node.connect(), stalled_connection(&node).await]);
+    kept.push(node.connect());
+    // Only once for each kind of node, because the stop waits `drain-max` for it.
+    if starts == 10 {
+        kept.push(stalled_connection(&node).await);
+    }
     let (popped, ()) = tokio::join!(client.blpop(&["empty"], None), node.stop());
     assert!(popped.is_err());
     starts
