@@ -19,8 +19,9 @@ describe() {
 }
 
 # features CHECKOUT: prints the library's features. --all-features would add those that other crates have for tests.
+# The names are unqualified: quorate-node/NAME would select the library's dev-dependency on itself.
 features() {
-    sed -n '/^\[features\]/,/^\[/s|^\([a-z0-9_-]*\) *=.*|quorate-node/\1|p' "$1/crates/node/Cargo.toml" | paste -sd ,
+    sed -n '/^\[features\]/,/^\[/s|^\([a-z0-9_-]*\) *=.*|\1|p' "$1/crates/node/Cargo.toml" | paste -sd ,
 }
 
 # library MODE TARGET: see library.py.
