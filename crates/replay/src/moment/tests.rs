@@ -1,5 +1,8 @@
 use super::*;
 
+#[global_allocator]
+static ALLOCATOR: quorate_fuzzing::Allocator = quorate_fuzzing::Allocator;
+
 /// Parses on a host in central Europe, on 2026-07-01 at 12:00 local time.
 fn parse(text: &str) -> Result<Moment, InvalidMoment> {
     let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a valid rule");
