@@ -4,11 +4,12 @@
 //! blocked thread would delay other clients. On Raft's, a long read would delay heartbeats.
 
 use std::io;
-use std::pin::Pin;
-use std::sync::{Mutex, PoisonError, mpsc};
-use std::task::{Context, Poll};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use futures_util::task::AtomicWaker;
 use quorate_connection::{RUNTIME_SHUTDOWN_TIMEOUT, serve_session};
 use quorate_engine::{Node, Phase};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
@@ -176,7 +177,25 @@ impl Streams {
 
 async fn serve(node: Node, stream: DuplexStream, drain: CancellationToken) {
     let (reader, writer) = tokio::io::split(stream);
-    serve_session(node.stream_session(), reader, writer, drain).await;
+    let mut serving = pin!(serve_session(node.stream_session(), reader, writer, drain));
+    let relay = scopeguard::guard(Arc::new(WakerRelay::default()), |relay| drop(relay.0.take()));
+    let waker = Waker::from(Arc::clone(&*relay));
+    std::future::poll_fn(|context| {
+        relay.0.register(context.waker());
+        serving.as_mut().poll(&mut Context::from_waker(&waker))
+    })
+    .await;
+}
+
+/// Wakes a connection's task until that ends. The stream keeps its last waker for as long as the application has its end,
+/// and the task's own waker would keep the runtime's descriptors open.
+#[derive(Default)]
+struct WakerRelay(AtomicWaker);
+
+impl Wake for WakerRelay {
+    fn wake(self: Arc<Self>) {
+        self.0.wake();
+    }
 }
 
 fn has_ended(phase: &Phase) -> bool {
