@@ -14,11 +14,12 @@ check-release minutes:
 
 # After an edit: formatting, all but the slowest unit tests, golden scripts and a few seeds, in the build of `test`.
 quick: fmt-check
-    PROPTEST_CASES=8 QUORATE_SEEDS=6 cargo test --workspace --locked --quiet \
-        --lib --bins --test golden --test simulation -- --skip fuzzing --skip openrafts_suite \
+    PROPTEST_CASES=8 cargo test --workspace --locked --quiet \
+        --lib --bins --test golden -- --skip fuzzing --skip openrafts_suite \
         --skip backtracking_is_bounded --skip scanning_commands_cost --skip a_lock_of_a_second \
         --skip every_command_in_every_state --skip another_commit --skip no_more_requests_than_versions \
         --skip replication::read_index --skip won_the_race --skip compaction_changes_no_contents
+    QUORATE_SEEDS=6 cargo test --workspace --locked --quiet --test simulation
 
 # The tests alone.
 test:
