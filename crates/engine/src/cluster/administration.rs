@@ -327,15 +327,16 @@ impl Cluster {
         }
     }
 
-    async fn transfer_to(&self, successor: NodeId) -> Result<(), Refusal> {
+    /// Returns the new leader. If `successor` is slow, another voter can win the election.
+    async fn transfer_to(&self, successor: NodeId) -> Result<NodeId, Refusal> {
         self.raft.transfer_leader(successor).await.map_err(failed)?;
         let mut leadership = self.raft.leadership();
         let moved =
-            async { leadership.wait_for(|now| now.leader.is_some() && !now.leader_is_me).await.is_ok() };
+            async { leadership.wait_for(|now| now.leader.is_some() && !now.leader_is_me).await.ok()?.leader };
         match tokio::time::timeout(Duration::from_secs(5), moved).await {
-            Ok(true) => {
+            Ok(Some(leader)) => {
                 self.await_successor_timestamp().await;
-                Ok(())
+                Ok(leader)
             }
             _ => Err(reject(
                 RefusalKind::Timeout,
@@ -385,8 +386,13 @@ impl Cluster {
                 ),
             ));
         }
-        self.transfer_to(successor).await?;
-        Ok(done(format!("node {} is now the leader", successor.0), vec![successor.0]))
+        let NodeId(leader) = self.transfer_to(successor).await?;
+        if let Some(NodeId(to)) = to.filter(|to| to.0 != leader) {
+            let detail =
+                format!("leadership transfer to node {to} timed out; node {leader} is now the leader");
+            return Err(reject(RefusalKind::Timeout, detail));
+        }
+        Ok(done(format!("node {leader} is now the leader"), vec![leader]))
     }
 
     async fn set_addresses(&self, members: &Members, node: NodeId, new: Addresses) -> Result<Done, Refusal> {

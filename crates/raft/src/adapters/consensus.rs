@@ -19,6 +19,7 @@ use super::{
     completions::Delivered,
     machine::{MachineStore, OSnapshot},
     network::Network,
+    now,
 };
 use crate::{
     Error, Fault, Members, Metrics, RaftOptions, Role,
@@ -198,6 +199,12 @@ impl Consensus {
             return false;
         }
         tracing::info!(%to, "transferring leadership");
-        self.trigger().transfer_leader(to.0).await.is_ok()
+        self.start_transfer(metrics.term, *to).await.is_ok()
+    }
+
+    /// Starts a leadership transfer in `term`, and with it this node's [election backoff](crate::protocol::election_backoff).
+    pub(crate) async fn start_transfer(&self, term: u64, to: NodeId) -> Result<(), Fatal<C>> {
+        self.elections.backoff.lock().transferring(term, now(), &self.options);
+        self.trigger().transfer_leader(to.0).await
     }
 }

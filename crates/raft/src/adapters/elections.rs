@@ -150,7 +150,7 @@ impl Elections {
     /// Records a heartbeat of this leader, which also proves that it is not down.
     pub(super) fn record_heartbeat(&self, leader: Vote) {
         self.detector.lock().heartbeat(leader, now(), &self.options);
-        self.backoff.lock().reset();
+        self.backoff.lock().reset(leader.leader.term);
         self.down_leader.send_if_modified(|down| down.take().is_some());
     }
 

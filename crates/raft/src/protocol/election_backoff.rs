@@ -6,7 +6,10 @@
 //! With fast disks the first backoff is shorter than the election timeout and has no effect. A
 //! [forced election](super::doubt) needs more fsyncs, but only in its first attempt.
 //!
-//! Invariant: the backoff only delays this node's own candidacy, by a bounded time after its vote is durable.
+//! A leader that transfers leadership takes the longest backoff. openraft would let it campaign after one election
+//! timeout, and with a faster disk than the other voters it would win every time.
+//!
+//! Invariant: the backoff only delays this node's own candidacy, by a bounded time after its vote or its transfer.
 
 use std::time::{Duration, Instant};
 
@@ -29,6 +32,8 @@ pub(crate) struct ElectionBackoff {
     term: u64,
     is_saving: bool,
     until: Option<Instant>,
+    /// The term in which this node has begun a leadership transfer, and the end of that backoff.
+    transfer: Option<(u64, Instant)>,
     /// The first election after a start competes with the creation of files, and says little about the disk.
     has_had_leader: bool,
     is_slow_disk_logged: bool,
@@ -72,15 +77,22 @@ impl ElectionBackoff {
         Warnings { slow_disk: is_slow && !was_slow, failures: keeps_failing.then_some((failures, backoff)) }
     }
 
-    /// Records that there is a leader.
-    pub(crate) fn reset(&mut self) {
+    /// Starts the backoff for a leadership transfer. Further attempts in the same term do not extend it.
+    pub(crate) fn transferring(&mut self, term: u64, now: Instant, options: &RaftOptions) {
+        self.reset(term);
+        self.transfer.get_or_insert((term, now + options.election_max * BACKOFF_FACTOR_MAX));
+    }
+
+    /// Records that `term` has a leader.
+    pub(crate) fn reset(&mut self, term: u64) {
         (self.elections, self.until, self.has_had_leader) = (0, None, true);
+        self.transfer.take_if(|(transferred, _)| *transferred < term);
     }
 
     /// Returns whether this node must not start an election now.
     pub(crate) fn is_waiting(&self, now: Instant) -> bool {
-        (self.is_saving || self.until.is_some_and(|until| now < until))
-            && !Mutation::NoElectionBackoff.is_on()
+        let until = self.until.max(self.transfer.map(|(_, until)| until));
+        (self.is_saving || until.is_some_and(|until| now < until)) && !Mutation::NoElectionBackoff.is_on()
     }
 }
 
@@ -116,6 +128,20 @@ mod tests {
     }
 
     #[test]
+    fn the_backoff_of_a_transfer_ends_with_the_next_leader_or_at_its_limit() {
+        let (mut backoff, now, options) =
+            (ElectionBackoff::default(), Instant::now(), RaftOptions::default());
+        let after = |millis| now + Duration::from_millis(millis);
+        backoff.transferring(1, now, &options);
+        backoff.transferring(1, after(200), &options);
+        backoff.reset(1);
+        backoff.saved(Vote { committed: false, ..leader(2) }, Duration::ZERO, 0, after(300), &options);
+        assert_eq!([3999, 4000].map(|millis| backoff.is_waiting(after(millis))), [true, false]);
+        backoff.reset(2);
+        assert!(!backoff.is_waiting(after(400)));
+    }
+
+    #[test]
     fn a_term_counts_once_and_a_leader_resets_the_backoff() {
         let (mut backoff, now) = (ElectionBackoff::default(), Instant::now());
         let waits_after_vote = |backoff: &mut ElectionBackoff, term| {
@@ -129,7 +155,7 @@ mod tests {
         assert!(backoff.is_waiting(now + Duration::from_millis(499)));
         assert!(!backoff.is_waiting(now + Duration::from_millis(750)));
         assert!(waits_after_vote(&mut backoff, 3));
-        backoff.reset();
+        backoff.reset(3);
         assert!(!backoff.is_waiting(now));
         assert!(!waits_after_vote(&mut backoff, 4));
     }

@@ -187,7 +187,7 @@ impl Raft {
             }
             self.check_target(&metrics, to)?;
             let mut leadership = self.leadership();
-            self.raft.trigger().transfer_leader(to.0).await.map_err(|fatal| self.stopped(&fatal))?;
+            self.raft.start_transfer(metrics.term, to).await.map_err(|fatal| self.stopped(&fatal))?;
             let limit = self.raft.options.election_max * TRANSFER_TIMEOUT_FACTOR;
             let moved = leadership.wait_for(|now| !now.leader_is_me && now.leader.is_some());
             match timeout(limit, moved).await {

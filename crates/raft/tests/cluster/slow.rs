@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_raft::{Executor, NodeId, RaftOptions};
+use quorate_raft::{Executor, Metrics, NodeId, RaftOptions};
 use quorate_storage::Later;
 use tokio::runtime::{Builder, Runtime};
 
@@ -24,6 +24,10 @@ impl Later for SlowDisk {
             work();
         });
     }
+}
+
+fn has_heartbeats(now: &Metrics) -> bool {
+    now.since_response.iter().filter(|(node, since)| **node != now.node && since.is_some()).count() >= 2
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -55,6 +59,34 @@ async fn a_leader_is_elected_although_an_fsync_takes_longer_than_the_election_ti
     cluster.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_does_not_win_back_a_transfer_to_voters_with_slow_disks() {
+    static DISK: SlowDisk = SlowDisk(AtomicU64::new(0));
+    let mut cluster = Cluster::start(0, test_options()).await;
+    for executor in [Executor::Later(&DISK), Executor::Later(&DISK), Executor::Thread] {
+        cluster.log_executor = executor;
+        cluster.add().await;
+    }
+    cluster.initialize().await;
+    propose_until_applied(&cluster, 0).await;
+    cluster.transfer_to(NodeId(3)).await;
+    propose_until_applied(&cluster, 1).await;
+    cluster.agree(2).await;
+    let leader = cluster.node(3);
+    let term = leader.until("both followers reply", has_heartbeats).await.term;
+
+    // The successor cannot fsync this entry before the transfer times out.
+    DISK.0.store(test_options().election_max.as_millis() as u64, Ordering::Relaxed);
+    leader.propose(2, 1).await;
+    let outcome = leader.raft.transfer_leader(NodeId(2)).await;
+    assert!(matches!(outcome, Ok(()) | Err(quorate_raft::Error::Timeout(_))), "{outcome:?}");
+    DISK.0.store(0, Ordering::Relaxed);
+    let next = leader.until("the next leader", |now| now.term > term && now.leader.is_some()).await;
+    assert_ne!(next.leader, Some(leader.id));
+    cluster.agree(3).await;
+    cluster.shutdown().await;
+}
+
 #[test]
 fn a_leader_whose_consensus_thread_is_busy_keeps_its_leadership_but_not_for_ever() {
     let runtime =
@@ -71,7 +103,6 @@ fn a_leader_whose_consensus_thread_is_busy_keeps_its_leadership_but_not_for_ever
         cluster.transfer_to(NodeId(1)).await;
         propose_until_applied(&cluster, 1).await;
         cluster.agree(2).await;
-        let has_heartbeats = |now: &quorate_raft::Metrics| now.since_response.values().flatten().count() >= 2;
         cluster.node(1).until("both followers reply", has_heartbeats).await.term
     });
 

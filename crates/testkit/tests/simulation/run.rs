@@ -48,7 +48,7 @@ const PENDING_DELIVERY_MAX: Duration = Duration::from_secs(11);
 pub(crate) const DRIFT: u64 = 8;
 
 /// Nodes have different leader priorities if the seed, divided by the first number, leaves the second. The corpus has no
-/// such seed besides a liveness run, and liveness runs have no priorities.
+/// such seed besides liveness runs, which have no priorities.
 const PRIORITY_SEEDS: (u64, u64) = (7, 5);
 
 /// Workload clients, not counting subscribers and probes.

@@ -35,12 +35,12 @@ pub(crate) async fn run(
     };
     loop {
         let now = Instant::now();
-        let leads = leadership.borrow_and_update().leader_is_me;
-        wake = if leads {
+        let Leadership { term, leader_is_me, .. } = *leadership.borrow_and_update();
+        wake = if leader_is_me {
             is_timer_running = false;
+            elections.backoff.lock().reset(term);
             // A leader campaigns only if its leadership transfer has timed out.
-            enable_elections(true);
-            elections.backoff.lock().reset();
+            enable_elections(!elections.backoff.lock().is_waiting(now.into_std()));
             replication.standby.alive();
             if next <= now {
                 let entry = replication.commit_notices.last_entry();
