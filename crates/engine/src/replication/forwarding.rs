@@ -68,13 +68,17 @@ impl Forwarder {
     fn check_link(&self) {
         let Some(elapsed) = self.raft.since_leader_message() else { return };
         let timeout = 2 * self.heartbeat.max(POLL_INTERVAL);
-        // A leader without recent writes sends four in each election timeout.
-        if elapsed >= timeout.max(self.election / 2) {
-            self.batcher.note_stall(Instant::now() - timeout);
+        if elapsed < timeout {
+            return;
         }
-        if elapsed >= timeout {
-            self.batcher.withdraw_abandoned(Instant::now() - timeout);
+        let now = Instant::now();
+        // An idle leader sends four in each election timeout, and a batch does not bring the next one forward. So a
+        // shorter gap counts only for batches that the leader has not replicated to this node.
+        let is_stalled = elapsed >= self.election / 2;
+        if is_stalled {
+            self.batcher.note_stall(now - timeout);
         }
+        self.batcher.withdraw_abandoned(now - timeout, (!is_stalled).then(|| now - elapsed));
     }
 
     async fn connect(&self, stop: CancellationToken) {

@@ -353,10 +353,15 @@ impl Batcher {
     }
 
     /// Nothing has arrived from the leader since `start`. If a client has timed out on an older write, which may still
-    /// be in the link's socket, this closes the link and so discards that copy.
-    pub(crate) fn withdraw_abandoned(&self, start: Instant) {
+    /// be in the link's socket, this closes the link and so discards that copy. Batches from before
+    /// `delivered` are taken to have left the socket.
+    pub(crate) fn withdraw_abandoned(&self, start: Instant, delivered: Option<Instant>) {
         let inner = self.lock();
-        let sent = inner.in_flight.iter().take(inner.sent).filter(|open| open.sealed <= start);
+        let sent = inner
+            .in_flight
+            .iter()
+            .take(inner.sent)
+            .filter(|open| (delivered..=Some(start)).contains(&Some(open.sealed)));
         if sent
             .flat_map(|open| &open.groups)
             .any(|pending| pending.missing_from.is_none() && pending.has_timed_out())

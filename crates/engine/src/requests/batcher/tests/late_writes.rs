@@ -208,10 +208,12 @@ async fn a_stalled_link_is_closed_once_and_only_for_an_abandoned_write() {
         if has_left {
             client.note_input_ended();
         }
-        batcher.withdraw_abandoned(start);
+        batcher.withdraw_abandoned(Instant::now(), Some(Instant::now()));
+        assert!(!batcher.disconnected(), "the leader has sent something since the batch");
+        batcher.withdraw_abandoned(start, Some(start));
         assert_eq!(batcher.disconnected(), is_closed, "{has_left}, {is_silent}");
         batcher.connect(Some(Box::new(leader.clone())));
-        batcher.withdraw_abandoned(start);
+        batcher.withdraw_abandoned(start, None);
         assert_eq!((batcher.disconnected(), leader.requests(1)), (false, usize::from(!is_closed)));
     }
 }
