@@ -123,7 +123,7 @@ impl<'a> ReadContext<'a> {
         reply: &mut Reply,
     ) {
         let (read, start) = (self.next_read(db, user), reply.len());
-        // A session command that has joined a group, such as `TIME`.
+        // A session command that has joined a group, such as `PING` in a transaction.
         if let Some(run) = command.in_scripts {
             let result = run(&mut { db }, read.reply_time.time(), args, reply);
             return result.unwrap_or_else(|error| reply.error(&error.to_string()));

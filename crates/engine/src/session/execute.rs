@@ -247,10 +247,6 @@ impl<B: Backend> Session<B> {
                 self.pending.push(Slot::Write { db: self.db, command, request, style, caller });
                 Step::Taken
             }
-            Route::Session(SessionCommand::Time) if self.has_outstanding_writes() => {
-                self.pending.push(Slot::Read { db: self.db, command, request, style, caller: None });
-                Step::Taken
-            }
             Route::Session(kind) => {
                 use SessionCommand::{Hello, Quit, Subscribe, Unsubscribe};
                 if matches!(kind, Hello | Quit | Subscribe(_) | Unsubscribe(_))
@@ -306,7 +302,6 @@ impl<B: Backend> Session<B> {
                 self.transaction_needs_session()
                     || self.multi.queued().any(|(command, request)| !self.is_permitted(command, request))
             }
-            Kind::Time => !self.has_outstanding_writes(),
             Kind::Immediate(_)
             | Kind::Subscribe(_)
             | Kind::Unsubscribe(_)

@@ -101,13 +101,13 @@ impl<B: Backend> Session<B> {
         Step::Taken
     }
 
-    /// Returns whether the open transaction has commands that only the session can run. Among writes, `PING`, `ECHO` and
-    /// `TIME` run like reads.
+    /// Returns whether the open transaction has commands that only the session can run. Among writes, `PING` and `ECHO`
+    /// run like reads.
     pub(super) fn transaction_needs_session(&self) -> bool {
         use ImmediateCommand::{Echo, Ping};
         let is_among_writes = self.has_outstanding_writes() || self.multi.has(Command::is_write);
         self.multi.has(|command| match command.route {
-            Route::Session(SessionCommand::Time | SessionCommand::Immediate(Ping | Echo)) => !is_among_writes,
+            Route::Session(SessionCommand::Immediate(Ping | Echo)) => !is_among_writes,
             route => matches!(route, Route::Session(_)),
         })
     }

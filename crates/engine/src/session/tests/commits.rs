@@ -7,8 +7,9 @@ use quorate_commands::{Command, Flag, InMulti, Route, commands};
 use super::TestClient;
 
 /// The commands that wait for the writes before them, apart from [administration and blocking](is_exempt).
-const WAITING: [(&str, &[&str]); 5] = [
+const WAITING: [(&str, &[&str]); 6] = [
     ("it takes the versions of keys after those writes", &["watch"]),
+    ("their entry's timestamp can precede a time that the client has seen", &["time"]),
     ("it acts on their result", &["wait", "waitaof", "migrate"]),
     (
         "its report includes them, but no later write",
@@ -19,7 +20,7 @@ const WAITING: [(&str, &[&str]); 5] = [
 ];
 
 /// In a transaction, the session runs its commands once it knows that the transaction has run. These need no session.
-const RUN_AS_READS: [&str; 3] = ["ping", "echo", "time"];
+const RUN_AS_READS: [&str; 2] = ["ping", "echo"];
 
 /// Administration applies to the next request. A blocking command holds up all requests behind it.
 fn is_exempt(command: &Command) -> bool {
