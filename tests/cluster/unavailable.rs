@@ -123,7 +123,13 @@ fn a_node_that_restarts_without_a_quorum_is_loading_and_ends_logins_promptly() {
 fn connections_that_wait_behind_a_script_take_no_thread_each() {
     const CONNECTIONS: usize = 100;
     const ENDLESS: &str = "while true do end";
-    for (eval, request) in [("EVAL_RO", &["EVAL_RO", ENDLESS, "0"][..]), ("EVAL", &["GET", "key"])] {
+    let cases: [(&str, &[&[&str]], &str); 4] = [
+        ("EVAL_RO", &[&["EVAL_RO", ENDLESS, "0"]], "eval_ro"),
+        ("EVAL", &[&["GET", "key"]], "get"),
+        ("EVAL", &[&["MULTI"], &["PING"], &["EXEC"]], "exec"),
+        ("EVAL", &[&["MEMORY", "STATS"]], "memory|stats"),
+    ];
+    for (eval, requests, name) in cases {
         let cluster = start_cluster(1, &["--threads", "2", "--read-mode", "local", "--staleness-max", "10m"]);
         let mut runaway = cluster.client(0);
         let tasks = format!("/proc/{}/task", info_number(&mut runaway, "process_id"));
@@ -135,13 +141,13 @@ fn connections_that_wait_behind_a_script_take_no_thread_each() {
         });
         let before = threads();
         let mut clients: Vec<_> = (0..CONNECTIONS).map(|_| cluster.client(0)).collect();
-        clients.iter_mut().for_each(|client| client.send(&[request]).unwrap());
+        clients.iter_mut().for_each(|client| client.send(requests).unwrap());
         // This needs a free connection thread too.
-        let (mut observer, field) = (cluster.client(0), format!(" cmd={} ", request[0].to_lowercase()));
+        let (mut observer, field) = (cluster.client(0), format!(" cmd={name} "));
         wait_until("the node has read the requests", || {
             observer.text(&["CLIENT", "LIST"]).is_some_and(|list| list.matches(&field).count() >= CONNECTIONS)
         });
         let after = threads();
-        assert!(after < before + 20, "behind {eval}: {before} threads, and then {after}");
+        assert!(after < before + 20, "{name} behind {eval}: {before} threads, and then {after}");
     }
 }

@@ -128,7 +128,7 @@ impl<B: Backend> Session<B> {
                 self.output.reply.bulk(b"Stats not supported for the current allocator")
             }
             Kind::MemoryPurge => self.output.reply.ok(),
-            Kind::MemoryStats => self.memory_stats(),
+            Kind::MemoryStats => self.memory_stats().await,
             Kind::Role => self.role(),
             Kind::Save => self.save().await?,
             Kind::SlowlogGet => self.slowlog_get(args)?,

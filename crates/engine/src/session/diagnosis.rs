@@ -109,7 +109,8 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    pub(super) fn memory_stats(&mut self) {
+    pub(super) async fn memory_stats(&mut self) {
+        self.backend.wait_to_read().await;
         let (data, keys, scripts) = self.backend.with_state(|state| {
             let keys: usize = state.keyspace.dbs().map(|(_, db)| db.len()).sum();
             (state.keyspace.memory_bytes() as u64, keys as u64, state.scripts.clone())

@@ -177,6 +177,7 @@ impl<B: Backend> Session<B> {
         let mut writes = command.may_write() || is_exec(command) && self.multi.has(Command::may_write);
         let mut is_paused = self.backend.context().pause.holds(writes);
         if is_paused && writes {
+            self.backend.wait_to_read().await;
             writes = self.changes_data(command, &request)
                 || is_exec(command)
                     && self.multi.queued().any(|(command, request)| self.changes_data(command, request));

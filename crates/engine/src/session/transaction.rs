@@ -239,6 +239,7 @@ impl<B: Backend> Session<B> {
             && group.iter().any(|slot| slot.any_command(|command| command.runs_script));
         let Session { backend, client, seed, output, .. } = self;
         let permit = if needs_thread { Some(backend.context().script_threads.acquire().await) } else { None };
+        backend.wait_to_read().await;
         let mut reply = Reply::new(output.reply.protocol());
         let call = CallContext::new(backend.context(), Some(client.handle()));
         let shown = backend.time();
