@@ -27,7 +27,7 @@ use super::backend::Backend;
 use super::blocking::may_block;
 use super::call_meter::timing_waits;
 use super::stats::StatsIndex;
-use super::unavailable::Failed;
+use super::unavailable::{Failed, Rejection};
 use super::{Flow, Session};
 use crate::clients::blocked::Blocked;
 use crate::requests::group::Slot;
@@ -169,9 +169,16 @@ impl<B: Backend> Session<B> {
         {
             return Step::Close;
         }
-        let command = match self.resolve_command(&request) {
-            Ok(command) => command,
-            Err(step) => return step,
+        let command = loop {
+            match self.resolve_command(&request) {
+                Ok(Some(command)) => break command,
+                Ok(None) => match Box::pin(self.flush()).await {
+                    Flow::Continue => {}
+                    Flow::More => return Step::Retry(request),
+                    Flow::Close => return Step::Close,
+                },
+                Err(step) => return step,
+            }
         };
         let stats = self.meter.start(command, &self.client, &self.backend.context().stats);
         let mut writes = command.may_write() || is_exec(command) && self.multi.has(Command::may_write);
@@ -288,10 +295,14 @@ impl<B: Backend> Session<B> {
         command.may_write() && !(command.runs_script && declares_none())
     }
 
-    /// Returns the request's command, or rejects the request.
-    fn resolve_command(&mut self, request: &Request) -> Result<&'static Command, Step> {
+    /// Returns the request's command, or rejects the request. `None` if earlier writes may free the memory that it needs.
+    fn resolve_command(&mut self, request: &Request) -> Result<Option<&'static Command>, Step> {
         let args: ArgList<'_> = request.args().collect();
-        self.admit(Args::new(&args)).map_err(|rejection| self.reply_to_rejection(Args::new(&args), rejection))
+        match self.admit(Args::new(&args)) {
+            Ok(command) => Ok(Some(command)),
+            Err(Rejection::Error(Error::OutOfMemory)) if self.has_outstanding_writes() => Ok(None),
+            Err(rejection) => Err(self.reply_to_rejection(Args::new(&args), rejection)),
+        }
     }
 
     /// Returns whether all earlier requests must complete before this command. `tests/commits.rs` has the reasons.

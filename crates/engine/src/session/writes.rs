@@ -78,7 +78,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// Returns whether the slots before the first write join its group. That saves the write a wait for the submitted
-    /// groups, or for a read index.
+    /// groups, or for a read index. Large and unpredictable replies need the read path, which can pause between them.
     fn may_join(&self, leading: usize, plan: Plan) -> bool {
         let is_cheap = || {
             let mut slots = self.pending.slots()[..leading].iter();
@@ -86,7 +86,8 @@ impl<B: Backend> Session<B> {
                 && !slots.any(|slot| slot.any_command(|command| !is_plain_read(command)))
         };
         plan.content != Content::Nothing
-            && (!self.submitted.is_empty() || self.read_mode == ReadMode::Index && is_cheap())
+            && (!self.submitted.is_empty() || self.read_mode == ReadMode::Index)
+            && (leading == 0 || is_cheap())
     }
 
     /// Replies to everything before the first pending write, and `with_no_ops` to the writes that change nothing.

@@ -111,6 +111,18 @@ async fn a_write_that_decides_about_the_next_request_finishes_first() {
     client.backend().set_admission(Admission::OutOfMemory);
     assert!(client.takes(&["DEL large"]).await);
     assert!(!client.takes(&["SET k v"]).await);
+
+    let mut client = held("SET large v").await;
+    client.backend().set_admission(Admission::OutOfMemory);
+    assert!(!client.takes(&["DEL large\nSET k v"]).await, "also within a pipeline");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_small_reads_join_the_write_behind_them() {
+    for (read, joins) in [("STRLEN page", true), ("GET page", false), ("EVAL_RO return 0", false)] {
+        let mut client = held("SETRANGE page 2000000 x").await;
+        assert_eq!(client.takes(&["INCR n", &format!("{read}\nINCR n")]).await, joins, "{read}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
