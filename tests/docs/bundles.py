@@ -120,7 +120,13 @@ def move_the_data(reader: Reader) -> None:
     reader.type(announce, here)
     changes_nothing(reader, move.lines()[-1], "still runs on the old directory")
     reader.at = str(move)
-    for name in members:
+    # The first node leaves its data behind, and resyncs from the others.
+    reader.everywhere(members, SERVING)
+    here.sh(move.lines()[0])
+    reader.everywhere(members[1:], SERVING)
+    here.sh(move.lines()[-1])
+    site["a"].sh("rm -r /var/lib/quorate/log")
+    for name in members[1:]:
         here.sh(move.text.replace("a.example", f"{name}.example"))
     for name in members:
         site[name].end()

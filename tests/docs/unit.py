@@ -148,6 +148,15 @@ def hsts_alias(host: Host) -> None:
         raise Failed(f"asperaredisd has changed while the node ran: {seen}")
 
 
+def mistyped_data_dir(host: Host) -> None:
+    deploy(host, {})
+    host.sh("redis-cli SET key kept; systemctl stop quorate")
+    host.sh(f"{OWN_DIRECTORY} /srv/fast; mv /var/lib/quorate/* /srv/fast")
+    host.sh("sed -i /^data-dir/s,/var/lib/quorate,/srv/fats, /etc/quorate/quorate.toml")
+    expect_failure(host, INSTALL, "correct that line")
+    host.sh(f"sed -i s,/srv/fats,/srv/fast, /etc/quorate/quorate.toml; {INSTALL}; redis-cli GET key | grep -x kept")
+
+
 def log_colours(host: Host) -> None:
     """An operator runs the unit's command on a terminal."""
     deploy(host, {})
@@ -172,6 +181,7 @@ TESTS = {
         late_data_volume,
         rejected_installation,
         hsts_alias,
+        mistyped_data_dir,
         log_colours,
     )
 }

@@ -14,11 +14,11 @@ use super::bundle::{Bundle, CERTIFICATE, CONFIG, KEY, SHARED_FILES};
 use super::directories::NewDirectories;
 use super::installed::{Installed, RECORD, Record};
 use super::merge::{Merge, Merged, UPDATE_DIRECTORY};
-use super::sandbox::{DROP_IN, STATE_DIRECTORY, Sandbox};
+use super::sandbox::{DROP_IN, Sandbox};
 use super::site::Profile;
 use super::{
-    ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, preflight, read_optional, rejected, service, write_private,
-    write_temporary,
+    ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, data_dir, preflight, read_optional, rejected, service,
+    write_private, write_temporary,
 };
 use crate::account::{Account, SERVICE_USER};
 use crate::exit::{Failure, in_one_line};
@@ -107,8 +107,7 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     drop(staged);
     let options = parse_file(CONFIG, &merged.config).map_err(usage)?;
     if is_same_cluster && !args.certificates {
-        let working_dir = Path::new(if is_packaged { STATE_DIRECTORY } else { "" });
-        preflight::check_data_dir(&host, &options.data_dir, working_dir, &merged.kept, &args.overwrite)?;
+        data_dir::check(&host, &options, is_packaged, &merged.kept, &args.overwrite)?;
     }
     // The configuration comes last, so that an interrupted run can be repeated.
     let files = merged.files.iter().map(|(name, text)| (*name, text.as_str()));

@@ -12,6 +12,7 @@
 mod bundle;
 mod capture;
 mod changes;
+mod data_dir;
 mod directories;
 mod history;
 mod hosts;

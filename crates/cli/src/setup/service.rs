@@ -1,5 +1,6 @@
 //! Starts the packages' systemd service, and talks to running nodes.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::ToSocketAddrs;
 use std::path::Path;
@@ -38,6 +39,10 @@ const SECRET_RELOAD_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) fn has_the_name_of_hsts_redis() -> bool {
     Path::new(HSTS_DROP_IN).exists()
+}
+
+pub(super) fn is_enabled() -> bool {
+    show(UNIT, "UnitFileState") == "enabled"
 }
 
 fn has_hsts_alias() -> bool {
@@ -98,8 +103,7 @@ pub(super) fn reload_units() {
 /// Names a line of the operator's own drop-ins with which systemd does not start the service while the archive is missing.
 pub(super) fn warn_if_archive_is_required(options: &ServeOptions) {
     let Some(archive) = sandbox::directory(options.archive.as_deref()) else { return };
-    let listed =
-        printed_by("systemctl", &["show", "--value", "--property=ReadWritePaths", UNIT]).unwrap_or_default();
+    let listed = show(UNIT, "ReadWritePaths");
     if let Some(path) = listed.split_whitespace().find(|path| archive == Path::new(path)) {
         output::line(&format!(
             "Warning: with ReadWritePaths={path}, the service cannot start while the archive is missing. It does not \
@@ -181,6 +185,13 @@ pub(super) fn peer_that_rejects_token(options: &ServeOptions, dir: &Path) -> Opt
     None
 }
 
+/// Returns whether the other nodes that are ready make a majority. One alone may not have noticed a lost quorum yet.
+pub(super) fn majority_serves(options: &ServeOptions, dir: &Path) -> bool {
+    let clients = peer_clients(options, dir).unwrap_or_default();
+    let ready = clients.iter().filter(|(_, client)| client.get_text("/readyz").is_ok());
+    ready.map(|(host, _)| host).collect::<BTreeSet<_>>().len() > options.peers.len() / 2
+}
+
 /// Adds this host to its cluster, unless it has data. If that fails, the node reports why it cannot join.
 pub(super) fn request_admission(options: &ServeOptions, dir: &Path) {
     let has_data = quorate_engine::belongs_to_cluster(&options.data_dir).unwrap_or(false);
@@ -219,6 +230,12 @@ fn wait_until_ready(config: &Path) -> Result<(), Failure> {
         std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
+}
+
+/// Returns the values of a unit's properties, or nothing without systemd.
+fn show(unit: &str, properties: &str) -> String {
+    let printed = printed_by("systemctl", &["show", "--value", &format!("--property={properties}"), unit]);
+    printed.unwrap_or_default().trim().to_owned()
 }
 
 fn systemctl(arguments: &[&str]) -> Result<(), Failure> {

@@ -431,7 +431,7 @@ fn a_new_data_dir_needs_the_data() {
     let config = site.read("etc/quorate.toml");
     for text in ["", &config.replace("/data\"", "/fast\""), &config] {
         site.write("etc/quorate.toml", text);
-        site.rejects_install("--replace --overwrite data-dir", "does not hold this node's data");
+        site.rejects_install("--replace", "does not hold this node's data");
     }
     fs::rename(site.path("data"), site.path("elsewhere")).unwrap();
     site.rejects_install("--replace", "neither holds this node's data");
@@ -459,14 +459,37 @@ fn a_mistyped_data_dir_is_not_taken_for_a_move() {
     fs::rename(site.path("data"), site.path("own")).unwrap();
     let own = config.replace("/data\"", "/own\"");
     let number = own.lines().position(|line| line.starts_with("data-dir")).unwrap() + 1;
-    for mistyped in [own.replace("data-dir", "data-dri"), own.replace("/own\"", "/own")] {
+    for mistyped in
+        [own.replace("data-dir", "data-dri"), own.replace("/own\"", "/own"), own.replace("/own\"", "/own,")]
+    {
         site.write("etc/quorate.toml", &mistyped);
-        for flags in ["--replace", "--replace --overwrite data-dir"] {
-            site.rejects_install(flags, &format!("because line {number} of"));
-        }
+        site.rejects_install("--replace", &format!("because line {number} of"));
     }
+    site.write("etc/quorate.toml", &own.replace("/own\"", "/onw\""));
+    site.rejects_install("--replace", "correct that line");
     site.write("etc/quorate.toml", &own);
     assert!(site.install("--replace").contains("own values of: data-dir."));
+}
+
+#[test]
+fn a_stopped_node_leaves_its_data_behind_on_purpose() {
+    let site = Site::of_one_host("");
+    let shown = |name: &str| site.path(name).display().to_string();
+    let (node, backup) = (site.serve(), shown("backup"));
+    assert_eq!(Outcome::of(&mut site.command(&format!("backup {backup}"))).code, 0);
+    drop(node);
+    succeeds(&format!("restore {backup} --stage --data-dir {}", shown("staged")));
+    for (dir, source, flags) in
+        [("restored", backup.as_str(), ""), ("staged", "", ""), ("empty", "", "--overwrite data-dir")]
+    {
+        site.init(&format!("--set data-dir={} --set restore-from={source}", shown(dir)));
+        site.install(&format!("--replace {flags}"));
+        site.init(&format!("--set data-dir={}", shown("data")));
+        site.install("--replace");
+    }
+    // The host's own directory was emptied, and the bundle's holds a stale copy.
+    site.write("etc/quorate.toml", &site.read("etc/quorate.toml").replace("/data\"", "/empty\""));
+    assert!(site.install("").contains("own values of: data-dir."));
 }
 
 #[test]
