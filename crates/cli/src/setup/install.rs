@@ -161,15 +161,6 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             replaced.join(", ")
         )));
     }
-    // Without a record, it is only a guess that these values are the host's own.
-    if !merged.kept.is_empty() && !host.has_recorded_settings() && !args.replace {
-        return Err(rejected(format!(
-            "these values in {} differ from the bundle: {}; pass --replace to keep them, and also --overwrite NAME \
-             to take the bundle's",
-            dir.display(),
-            merged.kept.join(", ")
-        )));
-    }
     report_kept(&merged.kept);
     let needs_no_restart = is_running && !changes.is_empty() && !has_changed(CONFIG);
     let has_new_sandbox = !needs_no_restart && prepare_host(&dir, &changes, &options, account.as_ref())?;

@@ -350,11 +350,12 @@ fn a_setting_whose_earlier_value_is_unknown_is_not_ignored() {
 }
 
 #[test]
-fn an_edited_host_of_0_4_0_needs_replace_once() {
+fn an_edited_host_of_0_4_0_reports_its_own_values() {
     let site = Site::installed().into_0_4_0();
     site.configure("election = \"2s\"\n");
-    site.rejects_install("", "differ from the bundle: election");
-    site.install("--replace");
+    site.init("--set hold-max=20s");
+    site.rejects_install("", "pass --replace");
+    site.init("--set hold-max=");
     assert!(site.install("").contains("own values of: election."));
 }
 
