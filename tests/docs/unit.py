@@ -157,6 +157,18 @@ def mistyped_data_dir(host: Host) -> None:
     host.sh(f"sed -i s,/srv/fats,/srv/fast, /etc/quorate/quorate.toml; {INSTALL}; redis-cli GET key | grep -x kept")
 
 
+def hsts_dependents(host: Host) -> None:
+    for name, dependency in (("app", "Requires=quorate"), ("worker", "BindsTo=app")):
+        unit = f"[Unit]\n{dependency}.service\n[Service]\nExecStart=/bin/sleep infinity\n"
+        host.write(f"/etc/systemd/system/{name}.service", unit)
+    host.sh(f"quorate init a.example --profile hsts --set segment-bytes=1mb; {INSTALL} --spare-port 7379")
+    host.sh("systemctl mask asperaredisd; systemctl start app worker")
+    expect_failure(host, INSTALL, "unmask or remove it")
+    host.sh("systemctl is-active quorate; systemctl unmask asperaredisd")
+    for more in ("", "--spare-port 7379"):
+        host.sh(f"{INSTALL} {more}; until systemctl is-active app && systemctl is-active worker; do sleep 0.1; done")
+
+
 def log_colours(host: Host) -> None:
     """An operator runs the unit's command on a terminal."""
     deploy(host, {})
@@ -182,6 +194,7 @@ TESTS = {
         rejected_installation,
         hsts_alias,
         mistyped_data_dir,
+        hsts_dependents,
         log_colours,
     )
 }

@@ -161,6 +161,9 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             replaced.join(", ")
         )));
     }
+    if args.start && matches!((bundle.profile, args.spare_port), (Profile::Hsts, None)) {
+        service::check_the_name_of_hsts_redis()?;
+    }
     report_kept(&merged.kept);
     let needs_no_restart = is_running && !changes.is_empty() && !has_changed(CONFIG);
     let has_new_sandbox = !needs_no_restart && prepare_host(&dir, &changes, &options, account.as_ref())?;
@@ -189,15 +192,15 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
         return Ok(());
     }
     if args.start {
-        match (bundle.profile, args.spare_port) {
+        let stopped = match (bundle.profile, args.spare_port) {
             (Profile::Hsts, None) => service::take_the_name_of_hsts_redis()?,
             (Profile::Hsts, Some(_)) => service::return_the_name_of_hsts_redis()?,
-            (Profile::Redis, _) => {}
-        }
+            (Profile::Redis, _) => service::Stopped::default(),
+        };
         if bundle.has_returned {
             service::request_admission(&options, &dir);
         }
-        service::start(&config, &options)
+        service::start(&config, &options, stopped)
     } else if is_running && (has_changed(CONFIG) || has_new_sandbox) {
         service::load_credentials(is_packaged, has_changed(SECRET) || has_changed(ADMIN_TOKEN));
         let how = if is_packaged { "run this command again with --start" } else { "restart it" };

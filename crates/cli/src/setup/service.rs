@@ -49,13 +49,56 @@ fn has_hsts_alias() -> bool {
     fs::read_link(HSTS_UNIT).is_ok_and(|target| target.ends_with(format!("{UNIT}.service")))
 }
 
+/// The units that ran before the service was stopped. Dropping it starts them again, also after a failure.
+#[derive(Default)]
+pub(super) struct Stopped(Vec<String>);
+
+impl Drop for Stopped {
+    fn drop(&mut self) {
+        // A unit that requires `asperaredisd` must not start IBM's Redis on its old data.
+        let mut arguments = vec!["start", "--no-block", "--job-mode=ignore-requirements"];
+        arguments.extend(self.0.iter().map(String::as_str));
+        if !self.0.is_empty()
+            && let Err(failure) = systemctl(&arguments)
+        {
+            output::line(&format!("Warning: {failure}"));
+        }
+    }
+}
+
+/// Stops the service. systemd also stops the units that depend on it.
+fn stop() -> Result<Stopped, Failure> {
+    let (mut stopped, mut pending) = (Stopped::default(), vec![format!("{UNIT}.service")]);
+    while let Some(unit) = pending.pop() {
+        let is_active = matches!(show(&unit, "ActiveState").as_str(), "active" | "activating" | "reloading");
+        if is_active && !stopped.0.contains(&unit) {
+            let dependents = show(&unit, "RequiredBy,RequisiteOf,BoundBy,ConsistsOf");
+            pending.extend(dependents.split_whitespace().map(str::to_owned));
+            stopped.0.push(unit);
+        }
+    }
+    systemctl(&["stop", UNIT])?;
+    Ok(stopped)
+}
+
+/// Fails if `asperaredisd` is masked, or a link to another unit. systemd does not replace either with an alias.
+pub(super) fn check_the_name_of_hsts_redis() -> Result<(), Failure> {
+    match fs::read_link(HSTS_UNIT) {
+        Ok(target) if !has_hsts_alias() && Path::new(HSTS_UNIT).exists() => Err(anyhow!(
+            "{HSTS_UNIT} is a link to {}, so it cannot become an alias of Quorate; unmask or remove it, and run this \
+             command again; nothing was changed",
+            target.display()
+        )
+        .into()),
+        _ => Ok(()),
+    }
+}
+
 /// Makes `asperaredisd` an alias of the service, because the scripts of HSTS use that name.
 ///
 /// The service stops first: systemd can lose track of a running service whose names change.
-pub(super) fn take_the_name_of_hsts_redis() -> Result<(), Failure> {
-    if !has_hsts_alias() {
-        systemctl(&["stop", UNIT])?;
-    }
+pub(super) fn take_the_name_of_hsts_redis() -> Result<Stopped, Failure> {
+    let stopped = if has_hsts_alias() { Stopped::default() } else { stop()? };
     // The alias is a link in this place. It overrides a unit in /lib.
     if fs::symlink_metadata(HSTS_UNIT).is_ok_and(|found| found.is_file()) {
         fs::rename(HSTS_UNIT, HSTS_UNIT_KEPT).with_context(|| format!("cannot rename {HSTS_UNIT}"))?;
@@ -69,15 +112,14 @@ pub(super) fn take_the_name_of_hsts_redis() -> Result<(), Failure> {
         .map_or(Ok(()), fs::create_dir_all)
         .and_then(|()| fs::write(drop_in, include_str!("../../../../packaging/hsts/hsts.conf")))
         .with_context(|| format!("cannot write {HSTS_DROP_IN}"))?;
-    systemctl(&["daemon-reload"])
+    systemctl(&["daemon-reload"])?;
+    Ok(stopped)
 }
 
 /// Undoes [`take_the_name_of_hsts_redis`]. While the node is on a spare port, `asperaredisd` must mean IBM's Redis.
-pub(super) fn return_the_name_of_hsts_redis() -> Result<(), Failure> {
+pub(super) fn return_the_name_of_hsts_redis() -> Result<Stopped, Failure> {
     let is_alias = has_hsts_alias();
-    if is_alias {
-        systemctl(&["stop", UNIT])?;
-    }
+    let stopped = if is_alias { stop()? } else { Stopped::default() };
     let has_drop_in = Path::new(HSTS_DROP_IN).exists();
     for (path, exists) in [(HSTS_UNIT, is_alias), (HSTS_DROP_IN, has_drop_in)] {
         if exists {
@@ -92,7 +134,7 @@ pub(super) fn return_the_name_of_hsts_redis() -> Result<(), Failure> {
         systemctl(&["daemon-reload"])?;
         output::line("asperaredisd means IBM's Redis again.");
     }
-    Ok(())
+    Ok(stopped)
 }
 
 /// Makes systemd read a changed drop-in. If it does not run, as while an image is built, it reads the file at its start.
@@ -113,7 +155,7 @@ pub(super) fn warn_if_archive_is_required(options: &ServeOptions) {
 }
 
 /// Starts the service. A running node is restarted only if it has not read its current files.
-pub(super) fn start(config: &Path, options: &ServeOptions) -> Result<(), Failure> {
+pub(super) fn start(config: &Path, options: &ServeOptions, stopped: Stopped) -> Result<(), Failure> {
     let modified = |path: &Path| fs::metadata(path).and_then(|found| found.modified()).ok();
     let files = FILE_SETTINGS
         .iter()
@@ -125,6 +167,7 @@ pub(super) fn start(config: &Path, options: &ServeOptions) -> Result<(), Failure
     let is_member = quorate_engine::belongs_to_cluster(&options.data_dir).unwrap_or(false);
     systemctl(&["enable", UNIT])?;
     systemctl(&[if is_outdated { "restart" } else { "start" }, UNIT])?;
+    drop(stopped);
 
     let is_down =
         |peer: &&String| !peer.to_socket_addrs().is_ok_and(|mut found| found.any(url::is_listening));
