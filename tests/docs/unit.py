@@ -169,6 +169,14 @@ def hsts_dependents(host: Host) -> None:
         host.sh(f"{INSTALL} {more}; until systemctl is-active app && systemctl is-active worker; do sleep 0.1; done")
 
 
+def own_groups(host: Host) -> None:
+    deploy(host, {})
+    host.write("/etc/cluster.conf", "maxmemory 77000000\n", 0o640)
+    host.write(OVERRIDE, "[Service]\nSupplementaryGroups=backup\n")
+    host.sh("chgrp backup /etc/cluster.conf; quorate init --set cluster-settings-file=/etc/cluster.conf")
+    host.sh(f"{INSTALL}; until redis-cli CONFIG GET maxmemory | grep -x 77000000; do sleep 0.1; done")
+
+
 def log_colours(host: Host) -> None:
     """An operator runs the unit's command on a terminal."""
     deploy(host, {})
@@ -195,6 +203,7 @@ TESTS = {
         hsts_alias,
         mistyped_data_dir,
         hsts_dependents,
+        own_groups,
         log_colours,
     )
 }

@@ -229,6 +229,9 @@ fn prepare_host(
     let (owner, group) = account.map(|account| (account.uid, account.groups[0])).unzip();
     let has_unit =
         dir.join(CONFIG) == Path::new(PACKAGED_CONFIG) && Path::new("/etc/systemd/system").is_dir();
+    if has_unit {
+        service::reload_edited_unit();
+    }
     let sandbox = has_unit.then(|| Sandbox::of(options)).transpose()?;
     let mut created = NewDirectories::default();
     created.create(dir, 0o750, None, group)?;
