@@ -177,6 +177,19 @@ def own_groups(host: Host) -> None:
     host.sh(f"{INSTALL}; until redis-cli CONFIG GET maxmemory | grep -x 77000000; do sleep 0.1; done")
 
 
+def own_paths(host: Host) -> None:
+    """The operator has opened the sandbox, as on a host that 0.5.0 has installed."""
+    host.write(OVERRIDE, "[Service]\nReadWritePaths=/backup/quorate\n")
+    host.sh(f"{OWN_DIRECTORY} /backup/quorate /srv/other")
+    deploy(host, {"archive": "/backup/quorate"})
+    host.sh(f"rm {DROP_IN}; pid=$({PID}); {INSTALL}; {INSTALL}; [ -e {DROP_IN} ]; [ $pid = $({PID}) ]")
+    host.write("/etc/fstab", "files.example:/backup /backup nfs noauto 0 0\n")
+    host.sh(f"{INSTALL}; systemctl restart quorate")
+    expect_read_only(host, "/srv/other")
+    host.sh(f"rm {OVERRIDE}; pid=$({PID}); {INSTALL} | grep ProtectSystem=full; [ $pid != $({PID}) ]")
+    expect_archived(host, "/backup/quorate", "key")
+
+
 def log_colours(host: Host) -> None:
     """An operator runs the unit's command on a terminal."""
     deploy(host, {})
@@ -204,6 +217,7 @@ TESTS = {
         mistyped_data_dir,
         hsts_dependents,
         own_groups,
+        own_paths,
         log_colours,
     )
 }

@@ -14,7 +14,7 @@ use super::bundle::{Bundle, CERTIFICATE, CONFIG, KEY, SHARED_FILES};
 use super::directories::NewDirectories;
 use super::installed::{Installed, RECORD, Record};
 use super::merge::{Merge, Merged, UPDATE_DIRECTORY};
-use super::sandbox::{DROP_IN, Sandbox};
+use super::sandbox::{self, DROP_IN, Sandbox};
 use super::site::Profile;
 use super::{
     ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, data_dir, preflight, read_optional, rejected, service,
@@ -201,7 +201,7 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             service::request_admission(&options, &dir);
         }
         service::start(&config, &options, stopped)
-    } else if is_running && (has_changed(CONFIG) || has_new_sandbox) {
+    } else if is_running && (has_changed(CONFIG) || has_new_sandbox && sandbox::is_needed(&options)) {
         service::load_credentials(is_packaged, has_changed(SECRET) || has_changed(ADMIN_TOKEN));
         let how = if is_packaged { "run this command again with --start" } else { "restart it" };
         output::line(&format!("The running node still has its old settings. To apply the new ones, {how}."));
@@ -249,6 +249,12 @@ fn prepare_host(
     if has_changed {
         service::reload_units();
         output::line(&format!("Updated the paths that the service may use, in {DROP_IN}."));
+        if sandbox.as_ref().is_some_and(Sandbox::opens_root) {
+            output::line(
+                "Warning: a share directly below / needs ProtectSystem=full, so only file permissions protect /var, \
+                 /opt and /srv from the service. To avoid that, mount it below /mnt.",
+            );
+        }
     }
     if has_unit {
         service::warn_if_archive_is_required(options);

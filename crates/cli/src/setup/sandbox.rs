@@ -14,6 +14,7 @@ use quorate_server::ServeOptions;
 
 use super::{mounts, read_optional};
 use crate::exit::Failure;
+use crate::service_user::printed_by;
 use crate::settings::SETTINGS;
 use crate::usage;
 
@@ -23,6 +24,8 @@ pub(super) const DROP_IN: &str = "/etc/systemd/system/quorate.service.d/10-paths
 pub(super) const STATE_DIRECTORY: &str = "/var/lib/quorate";
 const HEADER: &str = "# `quorate install` rewrites this file from the paths in quorate.toml. For other changes, run\n\
                       # `systemctl edit quorate`.\n[Service]\n";
+/// The only way to open the root directory.
+const OPEN_ROOT: &str = "ProtectSystem=full";
 /// As in Linux.
 const SYMLINKS_MAX: u32 = 40;
 
@@ -31,6 +34,10 @@ pub(super) struct Sandbox {
     shares: Vec<PathBuf>,
     lines: BTreeSet<String>,
     installed: Option<String>,
+    /// The unit and the operator's own drop-ins. Empty if systemd does not run.
+    unit: String,
+    /// Whether the node uses a path that `unit` does not allow.
+    is_needed: bool,
     /// The directories that the node cannot create from inside the sandbox, with their modes. The archive is not among
     /// them, because a new directory would hide a missing mount.
     pub(super) directories: Vec<(PathBuf, u32)>,
@@ -40,7 +47,16 @@ impl Sandbox {
     pub(super) fn of(options: &ServeOptions) -> Result<Sandbox, Failure> {
         let shares = mounts::shares();
         let installed = read_optional(Path::new(DROP_IN))?;
-        let mut sandbox = Sandbox { shares, lines: BTreeSet::new(), installed, directories: Vec::new() };
+        let unit = printed_by("systemctl", &["cat", "quorate.service"]).unwrap_or_default();
+        let unit = unit.replacen(installed.as_deref().unwrap_or_default(), "", 1);
+        let mut sandbox = Sandbox {
+            shares,
+            lines: BTreeSet::new(),
+            installed,
+            unit,
+            is_needed: false,
+            directories: Vec::new(),
+        };
         sandbox.open(options);
         match sandbox.lines.iter().find(|line| line.contains(char::is_control)) {
             Some(line) => Err(usage(format!(
@@ -68,6 +84,10 @@ impl Sandbox {
         Ok(true)
     }
 
+    pub(super) fn opens_root(&self) -> bool {
+        self.lines.contains(OPEN_ROOT)
+    }
+
     fn open(&mut self, options: &ServeOptions) {
         let files = SETTINGS.iter().filter(|setting| (setting.placeholder)() == "FILE");
         let files = files.filter_map(|setting| (setting.show)(options)).map(PathBuf::from);
@@ -75,7 +95,7 @@ impl Sandbox {
             self.reveal(&path);
         }
         let data_dir = self.reveal(&options.data_dir);
-        self.allow_writes(&data_dir);
+        self.allow_writes(&data_dir, &data_dir);
         if let Some(archive) = directory(options.archive.as_deref()) {
             let archive = self.reveal(&archive);
             // The node creates the archive in its parent, unless that belongs to the system.
@@ -92,7 +112,7 @@ impl Sandbox {
         }
         if let Some(dir) = options.unixsocket.as_deref().and_then(Path::parent) {
             let dir = self.reveal(dir);
-            self.allow_writes(&dir);
+            self.allow_writes(&dir, &dir);
             self.provide(dir, 0o755);
         }
     }
@@ -103,19 +123,41 @@ impl Sandbox {
         let is_in = |dirs: &[&str]| dirs.iter().any(|dir| path.starts_with(dir) || real.starts_with(dir));
         if is_in(&["/home", "/root", "/run/user"]) {
             self.lines.insert("ProtectHome=read-only".into());
+            self.is_needed |= self.unit_keeps("ProtectHome", "yes");
         }
         if is_in(&["/tmp", "/var/tmp"]) {
             self.lines.insert("PrivateTmp=no".into());
+            self.is_needed |= self.unit_keeps("PrivateTmp", "yes");
         }
         real
     }
 
-    fn allow_writes(&mut self, dir: &Path) {
-        if dir == Path::new("/") {
-            self.lines.insert("ProtectSystem=full".into());
-        } else if !dir.starts_with(self.resolve(Path::new(STATE_DIRECTORY))) {
-            self.lines.insert(format!("ReadWritePaths={}", quoted(&format!("-{}", dir.display()))));
+    /// Opens `dir`, so that the node can write to `path` in it.
+    fn allow_writes(&mut self, path: &Path, dir: &Path) {
+        if dir.starts_with(self.resolve(Path::new(STATE_DIRECTORY))) {
+            return;
         }
+        let is_needed = !self.unit_allows_writes(path);
+        self.is_needed |= is_needed;
+        if dir != Path::new("/") {
+            self.lines.insert(format!("ReadWritePaths={}", quoted(&format!("-{}", dir.display()))));
+        } else if is_needed {
+            self.lines.insert(OPEN_ROOT.into());
+        }
+    }
+
+    fn unit_allows_writes(&self, path: &Path) -> bool {
+        let lists = [("ReadWritePaths", "/"), ("RuntimeDirectory", "/run"), ("StateDirectory", "/var/lib")];
+        !self.unit_keeps("ProtectSystem", "strict")
+            || lists.into_iter().any(|(name, base)| {
+                let dir = |word: &str| self.resolve(&Path::new(base).join(word.trim_start_matches('-')));
+                words(&self.unit, name).into_iter().any(|word| path.starts_with(dir(word)))
+            })
+    }
+
+    /// Returns whether a setting of the unit still has the package's value.
+    fn unit_keeps(&self, name: &str, packaged: &str) -> bool {
+        words(&self.unit, name).last().is_none_or(|value| *value == packaged)
     }
 
     /// Opens the directory above the share that holds `store`, or else `local`.
@@ -123,7 +165,7 @@ impl Sandbox {
         // `ProtectHome` examines /home anyway, and keeps it read-only unless a path in it is listed.
         let share = self.share_of(store).filter(|share| *share != Path::new("/home"));
         let dir = share.and_then(Path::parent).unwrap_or(local).to_owned();
-        self.allow_writes(&dir);
+        self.allow_writes(store, &dir);
     }
 
     /// Arranges for a directory to exist. One in /run is lost at each boot, so systemd has to create it.
@@ -168,6 +210,27 @@ impl Sandbox {
             }
         }
     }
+}
+
+/// Returns whether the node uses a path that only the drop-in opens. Otherwise a new drop-in is no reason to restart.
+pub(super) fn is_needed(options: &ServeOptions) -> bool {
+    Sandbox::of(options).is_ok_and(|sandbox| sandbox.is_needed)
+}
+
+/// Returns the words of a unit's setting since its last empty assignment. A quoted path with spaces is not recognised.
+fn words<'a>(unit: &'a str, name: &str) -> Vec<&'a str> {
+    let mut words = Vec::new();
+    for (_, value) in
+        unit.lines().filter_map(|line| line.split_once('=')).filter(|(key, _)| key.trim() == name)
+    {
+        if value.trim().is_empty() {
+            words.clear();
+        }
+        let unquoted =
+            |word: &'a str| word.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(word);
+        words.extend(value.split_whitespace().map(unquoted));
+    }
+    words
 }
 
 /// Returns the path of an archive, unless it is a bucket.

@@ -156,7 +156,7 @@ pub(super) fn warn_if_archive_is_required(options: &ServeOptions) {
     if let Some(path) = listed.split_whitespace().find(|path| archive == Path::new(path)) {
         output::line(&format!(
             "Warning: with ReadWritePaths={path}, the service cannot start while the archive is missing. It does not \
-             need that line: remove it with `systemctl edit quorate`."
+             need that line: remove it with `systemctl edit quorate`, and run this command again."
         ));
     }
 }
@@ -167,7 +167,8 @@ pub(super) fn start(config: &Path, options: &ServeOptions, stopped: Stopped) -> 
     let files = FILE_SETTINGS
         .iter()
         .map(|(_, name)| config.with_file_name(name))
-        .chain([config.to_owned(), sandbox::DROP_IN.into()]);
+        .chain([config.to_owned()])
+        .chain(sandbox::is_needed(options).then(|| sandbox::DROP_IN.into()));
     // A node writes its process id to this file when it starts.
     let started: Option<SystemTime> = modified(&options.data_dir.join("lock"));
     let is_outdated = files.filter_map(|file| modified(&file)).max() >= started;
