@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use crate::live::sentinels::Sentinels;
 use crate::rejection::Rejection;
-use crate::{Address, Connection, Event, Observer};
+use crate::{Address, Connection, Error, Event, Observer};
 
+/// A Sentinel sends a hello every two seconds, but none arrives while the source's writes are paused.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// A firewall may hide the Sentinels from the importing host.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBES_MAX: usize = 3;
@@ -22,7 +24,9 @@ const LOGIN_ADVICE: &str = "Quorate's Sentinel port accepts only the cluster's u
 
 /// Reports what to change for the clients of the Sentinels of `source`. A dry run also reports that there are none.
 pub fn advise_on_sentinels(source: &Address, is_dry_run: bool, observer: &mut dyn Observer) {
-    match Connection::open(source).and_then(|mut control| Sentinels::discover(source, &mut control)) {
+    match Connection::open(source)
+        .and_then(|mut control| Sentinels::discover_within(source, &mut control, HELLO_TIMEOUT))
+    {
         Ok(Some(sentinels)) => {
             let names = Vec::from_iter(sentinels.master_names()).join(",");
             observer.event(Event::Note(format!(
@@ -35,6 +39,10 @@ pub fn advise_on_sentinels(source: &Address, is_dry_run: bool, observer: &mut dy
         }
         Ok(None) if is_dry_run => observer.event(Event::Note(NO_SENTINEL.into())),
         Ok(None) => {}
+        Err(Error::Diverged(_)) => observer.event(Event::Warning(format!(
+            "cannot check for a Sentinel's master name and password: a Sentinel has sent no hello within \
+             {HELLO_TIMEOUT:?}; it may be down, or the source's writes paused"
+        ))),
         Err(error) => observer.event(Event::Warning(format!(
             "cannot check for a Sentinel's master name and password: {error}"
         ))),
@@ -90,6 +98,16 @@ mod tests {
             assert!(warning.is_none_or(|text| events[1].contains(text)), "{events:?}");
             assert!(sentinel.changes().is_empty(), "the Sentinel gets no password");
         }
+    }
+
+    #[test]
+    fn a_paused_source_gets_a_warning_after_a_short_wait() {
+        let source = Fake::start(|request| match request {
+            "CLIENT LIST" => bulk("id=1 name=sentinel-11111111-cmd flags=b\n"),
+            _ => "+OK\r\n".into(),
+        });
+        let events = advice(&source, false);
+        assert!(events[0].contains("no hello within 3s"), "{events:?}");
     }
 
     #[test]

@@ -55,6 +55,15 @@ impl Sentinels {
     /// # Errors
     /// Some Sentinels cannot be distinguished from other clients, or send no hello.
     pub(crate) fn discover(source: &Address, control: &mut Connection) -> Result<Option<Sentinels>, Error> {
+        Sentinels::discover_within(source, control, HELLO_TIMEOUT)
+    }
+
+    /// As [`Sentinels::discover`], with another time limit for the hellos.
+    pub(crate) fn discover_within(
+        source: &Address,
+        control: &mut Connection,
+        timeout: Duration,
+    ) -> Result<Option<Sentinels>, Error> {
         // A source that rejects this rejects the pause too.
         let Some(clients) = if_accepted(control.call(&[b"CLIENT", b"LIST"]))? else { return Ok(None) };
         let id_prefixes: BTreeSet<_> = sentinels_in(&clients).map(|client| client.id_prefix).collect();
@@ -67,7 +76,7 @@ impl Sentinels {
         let mut hellos = Connection::open(source)?;
         hellos.call(&[b"SUBSCRIBE", CHANNEL])?;
         let mut sentinels = Sentinels { source: source.clone(), hellos, id_prefixes, views: BTreeMap::new() };
-        sentinels.views = sentinels.listen()?;
+        sentinels.views = sentinels.listen(timeout)?;
         Ok(Some(sentinels))
     }
 
@@ -115,7 +124,7 @@ impl Sentinels {
     pub(crate) fn check_no_failover(&mut self) -> Result<(), Error> {
         // Discard older messages.
         while self.hellos.receive_within(Duration::from_millis(1))?.is_some() {}
-        let views = self.listen()?;
+        let views = self.listen(HELLO_TIMEOUT)?;
         for (key @ (_, name), view) in &views {
             if self
                 .views
@@ -133,8 +142,8 @@ impl Sentinels {
     }
 
     /// Waits for the next hello of every Sentinel.
-    fn listen(&mut self) -> Result<BTreeMap<(String, String), View>, Error> {
-        let deadline = Instant::now() + HELLO_TIMEOUT;
+    fn listen(&mut self, timeout: Duration) -> Result<BTreeMap<(String, String), View>, Error> {
+        let deadline = Instant::now() + timeout;
         let (mut views, mut missing) = (BTreeMap::new(), self.id_prefixes.clone());
         while !missing.is_empty() {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -272,7 +281,7 @@ mod tests {
         for (port, expected) in [(6379, true), (6380, false)] {
             before.hellos = watched("N", [6379, port]).connect();
             before.hellos.send(&[b"SUBSCRIBE", CHANNEL]).expect("a connection");
-            let views = before.listen().expect("hellos");
+            let views = before.listen(HELLO_TIMEOUT).expect("hellos");
             assert_eq!(views == before.views, expected, "{port}");
         }
     }
