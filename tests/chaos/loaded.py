@@ -117,7 +117,7 @@ def run(servers: Servers, options: argparse.Namespace) -> None:
     cluster = ProductionCluster(servers, QUORATE, 7501, *SETTINGS)
     with cluster[1].client() as admin:
         admin("CONFIG", "SET", "acknowledge", options.level)
-        admin("ACL", "SETUSER", USER, "~quorate-chaos", "~chaos:*", "&chaos:*")
+        admin("ACL", "SETUSER", USER, "~chaos:*", "&chaos:*")
     addresses = [f"127.0.0.1:{node.port}" for node in cluster]
     # Its final reads should follow the last fault.
     duration = f"--duration={options.seconds + 20}s"

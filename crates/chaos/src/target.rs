@@ -147,7 +147,7 @@ impl Target {
 
     /// Checks that a server replies to a read.
     pub(crate) fn check_server(&self, index: usize) -> io::Result<()> {
-        self.call_server(index, &["EXISTS", "quorate-chaos"])
+        self.call_server(index, &["EXISTS", "chaos:probe"])
     }
 
     /// Sends one request on a new connection, and checks that it succeeds.
