@@ -278,6 +278,16 @@ class Upgrades(unittest.TestCase):
         self.set_status(ready=3)
         self.assertIn(AT_RISK, self.plan(self.override(LARGER)))
         self.assertIn(AT_RISK, self.plan(self.override("replicas=3")))
+        # The order that the error names.
+        for values in ("voters=3", "replicas=3"):
+            self.assertNotIn(AT_RISK, self.upgrade(values))
+
+    def test_learners_that_are_down_or_missing_can_be_removed(self) -> None:
+        self.helm("install", "quorate", CHART, "--set=replicas=5,voters=3")
+        for existing in (5, 3):
+            status = {"replicas": existing, "readyReplicas": 3, "updatedReplicas": existing}
+            self.call("PATCH", "statefulsets/quorate/status", {"status": status})
+            self.assertNotIn(AT_RISK, self.plan("replicas=3"))
 
     def test_the_first_replaced_pod_may_be_the_unready_one(self) -> None:
         self.helm("install", "quorate", CHART)

@@ -24,7 +24,9 @@ ordinals. Only if the quorum survives the best case and not the worst does the c
 {{- $shrinks := lt $replicas .running.replicas }}
 {{- $isRolling := ne (include "quorate.updateStrategy" .) "OnDelete" }}
 {{- $wasRolling := ne (dig "spec" "updateStrategy" "type" "" $set) "OnDelete" }}
-{{- $mayRoll := and $isRolling (or $changes (lt $updated .running.replicas)) }}
+{{- /* A pod that does not exist, as under a quota, is not outdated. */}}
+{{- $existing := dig "status" "replicas" .running.replicas $set | min .running.replicas }}
+{{- $mayRoll := and $isRolling (or $changes (lt $updated $existing)) }}
 {{- $mustRoll := and $isRolling (or $changes (lt $updated (min $ready $replicas))) }}
 {{- $disrupts := and (gt $replicas 0) (or $shrinks (and $mayRoll (or $changes (not $wasRolling)))) }}
 {{- dict "ready" $ready "updated" $updated "changes" $changes "shrinks" $shrinks "wasRolling" $wasRolling "mayRoll" $mayRoll "mustRoll" $mustRoll "disrupts" $disrupts | toJson }}
@@ -89,7 +91,7 @@ ordinals. Only if the quorum survives the best case and not the worst does the c
 {{- $upgrade := include "quorate.upgrade" . | fromJson }}
 {{- $advice := "First repair the pods that are not ready. If they need this change, upgrade with updateStrategy=OnDelete, delete them, and set updateStrategy=RollingUpdate when they are ready" }}
 {{- if $upgrade.shrinks }}
-{{- $advice = "Lower replicas when the pods that stay are ready and up to date" }}
+{{- $advice = "Lower replicas when the pods that stay are ready and up to date. If only pods that go are down, first lower voters with replicas unchanged, and wait until `quorate cluster status` shows no voter among them" }}
 {{- end }}
 {{- $advice = printf "%s. To upgrade anyway, set allowQuorumLossInRevision=%d" $advice .Release.Revision }}
 {{- $unreadable := printf "this upgrade can lose the quorum: of %d pods, %d are ready and %d up to date, and Helm cannot see which (that needs the right to get pods). %s" .running.replicas (int $upgrade.ready) (int $upgrade.updated) $advice }}
