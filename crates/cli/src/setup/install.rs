@@ -230,7 +230,8 @@ fn prepare_host(
     let has_unit =
         dir.join(CONFIG) == Path::new(PACKAGED_CONFIG) && Path::new("/etc/systemd/system").is_dir();
     if has_unit {
-        service::reload_edited_unit();
+        // The host check and the sandbox depend on the operator's drop-ins. `NeedDaemonReload` misses the first one.
+        service::reload_units();
     }
     let sandbox = has_unit.then(|| Sandbox::of(options)).transpose()?;
     let mut created = NewDirectories::default();

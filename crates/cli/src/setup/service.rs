@@ -142,13 +142,6 @@ pub(super) fn reload_units() {
     let _ = systemctl(&["daemon-reload"]);
 }
 
-/// Makes systemd read the operator's own changes to the unit, on which the host check and the sandbox depend.
-pub(super) fn reload_edited_unit() {
-    if show(UNIT, "NeedDaemonReload") == "yes" {
-        reload_units();
-    }
-}
-
 /// Names a line of the operator's own drop-ins with which systemd does not start the service while the archive is missing.
 pub(super) fn warn_if_archive_is_required(options: &ServeOptions) {
     let Some(archive) = sandbox::directory(options.archive.as_deref()) else { return };
