@@ -148,6 +148,48 @@ def hsts_alias(host: Host) -> None:
         raise Failed(f"asperaredisd has changed while the node ran: {seen}")
 
 
+def mistyped_data_dir(host: Host) -> None:
+    deploy(host, {})
+    host.sh("redis-cli SET key kept; systemctl stop quorate")
+    host.sh(f"{OWN_DIRECTORY} /srv/fast; mv /var/lib/quorate/* /srv/fast")
+    host.sh("sed -i /^data-dir/s,/var/lib/quorate,/srv/fats, /etc/quorate/quorate.toml")
+    expect_failure(host, INSTALL, "correct that line")
+    host.sh(f"sed -i s,/srv/fats,/srv/fast, /etc/quorate/quorate.toml; {INSTALL}; redis-cli GET key | grep -x kept")
+
+
+def hsts_dependents(host: Host) -> None:
+    for name, dependency in (("app", "Requires=quorate"), ("worker", "BindsTo=app")):
+        unit = f"[Unit]\n{dependency}.service\n[Service]\nExecStart=/bin/sleep infinity\n"
+        host.write(f"/etc/systemd/system/{name}.service", unit)
+    host.sh(f"quorate init a.example --profile hsts --set segment-bytes=1mb; {INSTALL} --spare-port 7379")
+    host.sh("systemctl mask asperaredisd; systemctl start app worker")
+    expect_failure(host, INSTALL, "unmask or remove it")
+    host.sh("systemctl is-active quorate; systemctl unmask asperaredisd")
+    for more in ("", "--spare-port 7379"):
+        host.sh(f"{INSTALL} {more}; until systemctl is-active app && systemctl is-active worker; do sleep 0.1; done")
+
+
+def own_groups(host: Host) -> None:
+    deploy(host, {})
+    host.write("/etc/cluster.conf", "maxmemory 77000000\n", 0o640)
+    host.write(OVERRIDE, "[Service]\nSupplementaryGroups=backup\n")
+    host.sh("chgrp backup /etc/cluster.conf; quorate init --set cluster-settings-file=/etc/cluster.conf")
+    host.sh(f"{INSTALL}; until redis-cli CONFIG GET maxmemory | grep -x 77000000; do sleep 0.1; done")
+
+
+def own_paths(host: Host) -> None:
+    """The operator has opened the sandbox, as on a host that 0.5.0 has installed."""
+    host.write(OVERRIDE, "[Service]\nReadWritePaths=/backup/quorate\n")
+    host.sh(f"{OWN_DIRECTORY} /backup/quorate /srv/other")
+    deploy(host, {"archive": "/backup/quorate"})
+    host.sh(f"rm {DROP_IN}; pid=$({PID}); {INSTALL}; {INSTALL}; [ -e {DROP_IN} ]; [ $pid = $({PID}) ]")
+    host.write("/etc/fstab", "files.example:/backup /backup nfs noauto 0 0\n")
+    host.sh(f"{INSTALL}; systemctl restart quorate")
+    expect_read_only(host, "/srv/other")
+    host.sh(f"rm {OVERRIDE}; pid=$({PID}); {INSTALL} | grep ProtectSystem=full; [ $pid != $({PID}) ]")
+    expect_archived(host, "/backup/quorate", "key")
+
+
 def log_colours(host: Host) -> None:
     """An operator runs the unit's command on a terminal."""
     deploy(host, {})
@@ -172,6 +214,10 @@ TESTS = {
         late_data_volume,
         rejected_installation,
         hsts_alias,
+        mistyped_data_dir,
+        hsts_dependents,
+        own_groups,
+        own_paths,
         log_colours,
     )
 }

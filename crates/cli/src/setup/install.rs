@@ -14,11 +14,11 @@ use super::bundle::{Bundle, CERTIFICATE, CONFIG, KEY, SHARED_FILES};
 use super::directories::NewDirectories;
 use super::installed::{Installed, RECORD, Record};
 use super::merge::{Merge, Merged, UPDATE_DIRECTORY};
-use super::sandbox::{DROP_IN, STATE_DIRECTORY, Sandbox};
+use super::sandbox::{self, DROP_IN, Sandbox};
 use super::site::Profile;
 use super::{
-    ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, preflight, read_optional, rejected, service, write_private,
-    write_temporary,
+    ADMIN_TOKEN, CA_CERTIFICATE, SECRET, capture, data_dir, preflight, read_optional, rejected, service,
+    write_private, write_temporary,
 };
 use crate::account::{Account, SERVICE_USER};
 use crate::exit::{Failure, in_one_line};
@@ -107,8 +107,7 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     drop(staged);
     let options = parse_file(CONFIG, &merged.config).map_err(usage)?;
     if is_same_cluster && !args.certificates {
-        let working_dir = Path::new(if is_packaged { STATE_DIRECTORY } else { "" });
-        preflight::check_data_dir(&host, &options.data_dir, working_dir, &merged.kept, &args.overwrite)?;
+        data_dir::check(&host, &options, is_packaged, &merged.kept, &args.overwrite)?;
     }
     // The configuration comes last, so that an interrupted run can be repeated.
     let files = merged.files.iter().map(|(name, text)| (*name, text.as_str()));
@@ -162,14 +161,8 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
             replaced.join(", ")
         )));
     }
-    // Without a record, it is only a guess that these values are the host's own.
-    if !merged.kept.is_empty() && !host.has_recorded_settings() && !args.replace {
-        return Err(rejected(format!(
-            "these values in {} differ from the bundle: {}; pass --replace to keep them, and also --overwrite NAME \
-             to take the bundle's",
-            dir.display(),
-            merged.kept.join(", ")
-        )));
+    if args.start && matches!((bundle.profile, args.spare_port), (Profile::Hsts, None)) {
+        service::check_the_name_of_hsts_redis()?;
     }
     report_kept(&merged.kept);
     let needs_no_restart = is_running && !changes.is_empty() && !has_changed(CONFIG);
@@ -199,16 +192,16 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
         return Ok(());
     }
     if args.start {
-        match (bundle.profile, args.spare_port) {
+        let stopped = match (bundle.profile, args.spare_port) {
             (Profile::Hsts, None) => service::take_the_name_of_hsts_redis()?,
             (Profile::Hsts, Some(_)) => service::return_the_name_of_hsts_redis()?,
-            (Profile::Redis, _) => {}
-        }
+            (Profile::Redis, _) => service::Stopped::default(),
+        };
         if bundle.has_returned {
             service::request_admission(&options, &dir);
         }
-        service::start(&config, &options)
-    } else if is_running && (has_changed(CONFIG) || has_new_sandbox) {
+        service::start(&config, &options, stopped)
+    } else if is_running && (has_changed(CONFIG) || has_new_sandbox && sandbox::is_needed(&options)) {
         service::load_credentials(is_packaged, has_changed(SECRET) || has_changed(ADMIN_TOKEN));
         let how = if is_packaged { "run this command again with --start" } else { "restart it" };
         output::line(&format!("The running node still has its old settings. To apply the new ones, {how}."));
@@ -236,6 +229,10 @@ fn prepare_host(
     let (owner, group) = account.map(|account| (account.uid, account.groups[0])).unzip();
     let has_unit =
         dir.join(CONFIG) == Path::new(PACKAGED_CONFIG) && Path::new("/etc/systemd/system").is_dir();
+    if has_unit {
+        // The host check and the sandbox depend on the operator's drop-ins. `NeedDaemonReload` misses the first one.
+        service::reload_units();
+    }
     let sandbox = has_unit.then(|| Sandbox::of(options)).transpose()?;
     let mut created = NewDirectories::default();
     created.create(dir, 0o750, None, group)?;
@@ -253,6 +250,12 @@ fn prepare_host(
     if has_changed {
         service::reload_units();
         output::line(&format!("Updated the paths that the service may use, in {DROP_IN}."));
+        if sandbox.as_ref().is_some_and(Sandbox::opens_root) {
+            output::line(
+                "Warning: a share directly below / needs ProtectSystem=full, so only file permissions protect /var, \
+                 /opt and /srv from the service. To avoid that, mount it below /mnt.",
+            );
+        }
     }
     if has_unit {
         service::warn_if_archive_is_required(options);
