@@ -111,9 +111,11 @@ impl<'a> ClientFrontend<'a> {
         self.calls.client = pending.group.client;
         let (mut replies, mut discard) = (Reply::new(Protocol::Resp2), Reply::discarding());
         let mut is_whole = true;
+        // Replies to the remaining groups of an evicted client would take the memory that its eviction has freed.
+        let is_evicted = self.calls.client.as_ref().is_some_and(|client| client.is_evicted());
         for mut slot in pending.group.slots {
             let is_silent = slot.style().is_some_and(|style| style.silent);
-            let reply = if is_silent || !is_whole { &mut discard } else { &mut replies };
+            let reply = if is_silent || is_evicted || !is_whole { &mut discard } else { &mut replies };
             if slot.is_logged() {
                 let bytes_max = memory.write_reply_bytes_max(batch.state(), reply.len());
                 let mut result = Ok(());
@@ -133,7 +135,11 @@ impl<'a> ClientFrontend<'a> {
         }
         let own_time = (pending.sealed - pending.since) + (self.calls.last_end() - began);
         let replies = match &self.calls.client {
-            Some(client) if !is_whole || !client.admit_replies(replies.len(), self.reply_bytes) => None,
+            Some(client)
+                if is_evicted || !is_whole || !client.admit_replies(replies.len(), self.reply_bytes) =>
+            {
+                None
+            }
             Some(client) => Some(client.take_chunk(&mut replies, true)),
             None => is_whole.then(|| replies.take()),
         };

@@ -8,7 +8,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use quorate_resp::Reply;
 
-use super::{COUNTED_CHUNK_BYTES_MIN, Charge, ClientMemory};
+use super::{COUNTED_CHUNK_BYTES_MIN, Charge, ClientMemory, Gauge};
 use crate::clients::context::ServerContext;
 use crate::clients::registry::ConnectedClient;
 
@@ -54,8 +54,10 @@ pub(crate) struct ClientUsage {
     pub(super) held_bytes: AtomicUsize,
     pub(super) used_bytes: AtomicUsize,
     pub(super) single_bytes: AtomicUsize,
-    /// Counted chunks that have not yet reached its connection.
-    pub(super) arriving_bytes: AtomicUsize,
+    /// Chunks that were counted since its connection last took the session's output.
+    new_chunk_bytes: AtomicUsize,
+    /// Its counted chunks of replies, wherever they are.
+    replies: Gauge,
     /// The names of its subscriptions.
     pub(crate) subscription_bytes: AtomicUsize,
     /// Its tracking prefixes.
@@ -74,13 +76,21 @@ impl ClientUsage {
             held_bytes: AtomicUsize::new(0),
             used_bytes: AtomicUsize::new(0),
             single_bytes: AtomicUsize::new(0),
-            arriving_bytes: AtomicUsize::new(0),
+            new_chunk_bytes: AtomicUsize::new(0),
+            replies: Gauge::default(),
             subscription_bytes: AtomicUsize::new(0),
             prefix_bytes: AtomicUsize::new(0),
             is_idle: AtomicBool::new(false),
             must_release: AtomicBool::new(false),
             is_evicted: AtomicBool::new(false),
         }
+    }
+
+    /// Counted chunks that have not yet reached its connection. A paused one leaves replies with its submitted groups.
+    pub(super) fn arriving_bytes(&self) -> usize {
+        self.new_chunk_bytes
+            .load(Relaxed)
+            .max(self.replies.get().saturating_sub(self.held_bytes.load(Relaxed)))
     }
 }
 
@@ -109,7 +119,7 @@ impl ClientAccount {
 
     /// Notes that the last record includes all output of the session.
     pub fn note_output_taken(&self) {
-        self.client.memory.arriving_bytes.store(0, Relaxed);
+        self.client.memory.new_chunk_bytes.store(0, Relaxed);
     }
 
     /// Evicts clients if a limit is exceeded. Returns false if this client has been evicted.
@@ -185,17 +195,17 @@ impl ConnectedClient {
             chunk = exact.into();
         }
         self.note_arriving(chunk.len());
-        self.memory.node.count_chunk(chunk)
+        self.memory.node.count_chunk(self.memory.replies.count(chunk.len(), chunk))
     }
 
     /// Attributes a counted chunk to the client until its connection has taken it.
     pub(crate) fn note_arriving(&self, bytes: usize) {
-        self.memory.arriving_bytes.fetch_add(bytes, Relaxed);
+        self.memory.new_chunk_bytes.fetch_add(bytes, Relaxed);
     }
 
     /// The memory that is freed when the connection ends: all but its fixed cost and its push queue.
     pub(super) fn connection_bytes(&self) -> usize {
-        self.memory.held_bytes.load(Relaxed) + self.memory.arriving_bytes.load(Relaxed) + self.session_bytes()
+        self.memory.held_bytes.load(Relaxed) + self.memory.arriving_bytes() + self.session_bytes()
     }
 
     /// The memory of its transaction, subscriptions and tracking prefixes.

@@ -48,7 +48,7 @@ impl Consumer {
     fn of(client: Arc<ConnectedClient>) -> Consumer {
         let own = &client.memory;
         let held = own.held_bytes.load(Relaxed);
-        let arriving = own.arriving_bytes.load(Relaxed);
+        let arriving = own.arriving_bytes();
         let spare_bytes = if own.is_idle.load(Relaxed) { held } else { 0 };
         let used =
             own.used_bytes.load(Relaxed) + arriving + client.session_bytes() + client.push_queue.bytes();

@@ -188,8 +188,8 @@ impl ClientMemory {
         self.expected_replies.charge(bytes)
     }
 
-    fn count_chunk(&self, chunk: Bytes) -> Bytes {
-        Bytes::from_owner(self.buffers.count(chunk.len() + CHUNK_OVERHEAD_BYTES, chunk))
+    fn count_chunk(&self, chunk: impl AsRef<[u8]> + Send + 'static) -> Bytes {
+        Bytes::from_owner(self.buffers.count(chunk.as_ref().len() + CHUNK_OVERHEAD_BYTES, chunk))
     }
 
     fn share(&self) -> usize {
@@ -244,8 +244,8 @@ impl Drop for Charge {
     }
 }
 
-impl AsRef<[u8]> for Counted<Bytes> {
+impl<T: AsRef<[u8]>> AsRef<[u8]> for Counted<T> {
     fn as_ref(&self) -> &[u8] {
-        &self.value
+        self.value.as_ref()
     }
 }

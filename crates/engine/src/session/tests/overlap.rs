@@ -8,7 +8,7 @@ use quorate_resp::Request;
 
 use super::TestClient;
 use crate::requests::group::Failure;
-use crate::session::{Admission, Flow};
+use crate::session::{Admission, Backend, BufferUsage, ClientAccount, Flow};
 
 impl TestClient {
     /// Passes each input to the session, with more to come. Returns false if the session waits instead of taking it.
@@ -186,4 +186,22 @@ async fn a_subscription_does_not_survive_a_revocation_that_commits_before_it() {
             assert_eq!(client.session.client().is_revoked(), is_revoked, "{command} behind {rules}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replies_that_a_paused_connection_has_not_collected_count_against_it() {
+    let mut paused = TestClient::new();
+    let (backend, other) = (paused.backend(), TestClient::to(&paused.backend()));
+    let [account, mut other_account] =
+        [&paused, &other].map(|client| ClientAccount::open(client.session.client_handle(), 1));
+    paused.run("SETRANGE page 1000000 x").await;
+    backend.hold();
+    assert!(paused.takes(&["GETEX page EX 100"; 8]).await);
+    backend.release();
+    // The connection has taken the replies to an earlier group.
+    account.note_output_taken();
+    other_account.record(BufferUsage { held_bytes: 100_000, used_bytes: 100_000, ..BufferUsage::default() });
+    backend.limit_client_bytes(4 << 20);
+    assert!(other_account.enforce(backend.context()), "the other client was evicted in its place");
+    assert!(paused.session.client().memory_bytes() > 8_000_000);
 }
