@@ -245,7 +245,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     if !all.is_empty() {
         let (unusable, options) = (services.unusable.clone(), options.clone());
         let report = move |endpoint: &str, error: Option<&_>| unusable.record_tls(&options, endpoint, error);
-        others.run("certificates", quorate_tls::watch(all.clone(), hooks.reload.clone(), report));
+        others.run("certificates", quorate_tls::watch_and_report(all.clone(), hooks.reload.clone(), report));
     }
     others.run(
         "startup files",

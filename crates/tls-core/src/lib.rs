@@ -39,7 +39,7 @@ pub use self::files::{Files, Validity, alternative_names, read_text};
 pub use self::peers::{PeerCertificate, PeerFailure, Peers, PeersOptions};
 pub use self::pin::Pin;
 pub use self::server::{ClientCertificates, Protocols, ProtocolsError, Server, ServerOptions};
-pub use self::watch::{POLL_INTERVAL, Reload, watch};
+pub use self::watch::{POLL_INTERVAL, Reload, watch, watch_and_report};
 
 /// A connection's encrypted stream; either end.
 pub type Stream<S> = tokio_rustls::TlsStream<S>;

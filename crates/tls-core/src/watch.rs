@@ -40,9 +40,12 @@ pub trait Reload: Send + Sync {
 }
 
 /// Reloads changed files periodically, and all files when `requested` is notified. Runs until it is dropped.
-///
-/// `report` gets the name of each reloaded configuration, and its error if it has failed.
-pub async fn watch(
+pub async fn watch(all: Vec<Arc<dyn Reload>>, requested: Arc<Notify>) {
+    watch_and_report(all, requested, |_, _| {}).await;
+}
+
+/// Like [`watch`]. `report` gets the name of each reloaded configuration, and its error if it has failed.
+pub async fn watch_and_report(
     all: Vec<Arc<dyn Reload>>,
     requested: Arc<Notify>,
     report: impl Fn(&str, Option<&Error>) + Send + 'static,
@@ -129,6 +132,11 @@ fn unix_now() -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn watch_has_its_released_signature() {
+        drop(crate::watch(Vec::new(), Arc::default()));
+    }
 
     #[test]
     fn expiry_warnings_repeat_daily_until_rotation() {

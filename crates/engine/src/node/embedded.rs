@@ -19,7 +19,7 @@ impl Node {
     /// Reloads the files of peer TLS whenever they change, until the node stops.
     pub fn watch_peer_certificates(&self) {
         let Some(tls) = self.inner.common.config.tls.clone() else { return };
-        let watch = quorate_tls::watch(vec![tls], Arc::default(), |_, _| {});
+        let watch = quorate_tls::watch(vec![tls], Arc::default());
         let tasks = &self.inner.tasks;
         tasks.spawn_detached(tasks.stop_signal().run_until_cancelled_owned(watch));
     }
