@@ -177,3 +177,15 @@ async fn a_streamed_backup_has_the_state_at_its_start() {
     assert!(node.stream_backup().await.is_ok(), "the capture is released");
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_streamed_backup_outlives_its_node() {
+    let node = serving(single_node("outlived")).await;
+    for key in 0..32 {
+        node.client().set(key.to_string(), vec![7_u8; 1 << 20]).await.expect("a write");
+    }
+    let mut stream = node.stream_backup().await.expect("a backup");
+    node.stop().await;
+    drop(node);
+    while stream.next_chunk().await.expect("a chunk").is_some() {}
+}

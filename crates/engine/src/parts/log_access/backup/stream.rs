@@ -66,9 +66,12 @@ impl LogAccess {
         let captured = replication.raft().capture_snapshot().await;
         let captured = captured.map_err(|error| unavailable(error.to_string()))?;
         let (sender, chunks) = mpsc::channel(CHUNKS_MAX);
-        let context = self.context.clone();
-        self.tasks
-            .spawn_detached(async move { encode(captured, sender, &context.memory.abort_backups).await });
+        let (context, tasks) = (self.context.clone(), self.tasks.clone());
+        self.tasks.spawn_detached(async move {
+            // The reader may outlive the node, whose runtime ends with its last handle.
+            let _runtime = tasks;
+            encode(captured, sender, &context.memory.abort_backups).await;
+        });
         Ok(BackupStream { chunks, is_complete: false })
     }
 }
