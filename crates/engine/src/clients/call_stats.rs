@@ -19,6 +19,7 @@ use super::context::ServerContext;
 use super::latency;
 use super::notifications::monitors::{self, Issuer};
 use super::notifications::tracking::read_keys;
+use super::partial_scripts::is_raised;
 use super::registry::ConnectedClient;
 use super::stats::StatsIndex;
 use crate::metrics::Outcomes;
@@ -77,7 +78,10 @@ impl<'a> CallContext<'a> {
     pub(crate) fn record_call(&self, command: &'static Command, args: &[&[u8]], reply: &[u8]) {
         let has_script_written = self.has_script_written.take();
         let Some(client) = &self.client else { return };
-        if has_script_written && let Some(error) = error_text(reply) {
+        if has_script_written
+            && let Some(error) = error_text(reply)
+            && (self.obstacle.get() == Some(Outcomes::SCRIPT_ABORTED) || is_raised(error))
+        {
             client.partial_scripts.record(error);
         }
         let now = Instant::now();

@@ -54,7 +54,11 @@ impl ClientError {
 
     /// Returns whether the command can be retried without the risk of executing it twice.
     ///
-    /// That is false for a script that has failed after a write. As in Redis, its writes stay.
+    /// That is false for a script that has raised an error after a write command, as a failed `redis.call` does. As in
+    /// Redis, its writes stay.
+    ///
+    /// It is true for every error that a script *returns*, from `redis.error_reply` or `redis.pcall`, even after a write.
+    /// Such an error is the script's result, and keeps its exact text. Handle it before you call this method.
     pub fn had_no_effect(&self) -> bool {
         matches!(self, ClientError::Reply(text) if !text.ends_with(PARTIAL_EFFECT))
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{join_all, join4};
-use quorate::{NodeBuilder, ReadMode, Value};
+use quorate::{ClientError, NodeBuilder, ReadMode, Value};
 
 use crate::site::{Site, completes, run};
 
@@ -17,7 +17,7 @@ async fn only_a_script_that_has_written_is_unsafe_to_retry() {
     let scripts = [
         ("redis.call('INCR', 'n') return redis.call('LPOP', 'n')", "WRONGTYPE", false),
         ("return redis.call('RPUSH', 'n', 'x')", "WRONGTYPE", true),
-        ("redis.call('INCR', 'n') return redis.error_reply('MINE late')", "MINE", false),
+        ("redis.call('INCR', 'n') error(redis.error_reply('MINE late'))", "MINE", false),
         ("redis.call('GET', 'n') return redis.error_reply('MINE early')", "MINE", true),
         ("redis.call('PUBLISH', 'news', 'x') error('failed')", "ERR", false),
         ("redis.call('INCR', 'n') while true do end", "ERR", true),
@@ -119,4 +119,20 @@ async fn a_command_without_a_name_gets_an_error() {
     let (site, empty): (_, [&str; 0]) = (Site::single().await, []);
     assert_eq!(site.client().execute(&empty).await.unwrap_err().code(), Some("ERR"));
     assert_eq!(site.client().transaction([empty]).await.unwrap_err().code(), Some("ERR"));
+}
+
+#[tokio::test]
+async fn an_error_that_a_script_returns_keeps_its_text() {
+    let site = Site::single().await;
+    for (script, text) in [
+        ("return redis.error_reply('LIMITED ' .. redis.call('INCR', 'n'))", "LIMITED 1"),
+        (
+            "return redis.call('SET', 'n', 'me', 'NX') or redis.error_reply('LOCKED try again')",
+            "LOCKED try again",
+        ),
+        ("redis.call('INCR', 'n') return redis.pcall('RENAME', 'missing', 'n')", "ERR no such key"),
+    ] {
+        assert_eq!(site.client().execute(&["EVAL", script, "0"]).await, Err(ClientError::Reply(text.into())));
+    }
+    site.stop().await;
 }
