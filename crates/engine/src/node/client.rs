@@ -68,7 +68,8 @@ impl ClientError {
 /// connection, which starts in database 0.
 ///
 /// Tasks can share one client. Its commands run in the order of their first polls, and concurrent ones are pipelined. A
-/// blocking command or a [`Watch`] makes the later ones wait.
+/// blocking command or a [`Watch`] makes the later ones wait. If pipelined writes are rejected or have an unknown outcome,
+/// the reads between them are repeated, and may see any of those writes that has run.
 ///
 /// It starts in the node's read mode if that is `index` or `lease`, and otherwise in `index`: its reads are
 /// linearizable unless it sends `CLIENT READMODE LOCAL`.

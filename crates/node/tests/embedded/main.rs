@@ -10,6 +10,7 @@ mod client;
 mod connections;
 mod locks;
 mod server;
+mod sharing;
 mod site;
 mod start;
 mod subscriptions;

@@ -8,7 +8,7 @@
 //! The connection has no task, so a read that need not wait completes on its caller's thread.
 //!
 //! Invariants:
-//! - Calls run in the order of their first polls.
+//! - Calls run in the order of their first polls. A read that has failed with a write is repeated, before all queued calls.
 //! - Unless it is exclusive, a call that is not being polled delays no other call.
 //! - A pipeline is dropped with the last of its calls.
 //! - No future is polled or dropped, and no waker is called, under the lock.
@@ -27,7 +27,7 @@ use tokio::task::coop;
 
 use super::ClientError;
 use super::pipelining::{Kind, Shape};
-use super::round_trip::round_trip;
+use super::round_trip::{round_trip, unshare};
 use crate::node::Node;
 use crate::session::{ReadMode, Session};
 
@@ -50,17 +50,28 @@ struct State {
     next_id: u64,
     /// The running pipeline, except while it is being polled.
     pipeline: Option<BoxFuture<'static, ()>>,
-    /// The id of the first call of the latest pipeline, and how many of its calls have not been dropped.
-    first_id: u64,
-    awaited: usize,
+    /// The ids of the running pipeline's calls that have not been dropped, in order.
+    awaited: Vec<u64>,
     /// Whether the latest turn has overlapped with other calls.
     is_contended: bool,
+}
+
+impl State {
+    fn position(&self, id: u64) -> Option<usize> {
+        self.queue.binary_search_by_key(&id, |call| call.id).ok()
+    }
+
+    /// Removes a call from the running pipeline, and returns whether it was there.
+    fn withdraw(&mut self, id: u64) -> bool {
+        self.awaited.binary_search(&id).map(|position| self.awaited.remove(position)).is_ok()
+    }
 }
 
 struct Queued {
     id: u64,
     shape: Shape,
     requests: Vec<Request>,
+    /// Closing it reports an unknown outcome.
     replies: oneshot::Sender<Vec<Value>>,
 }
 
@@ -158,7 +169,7 @@ impl Connection {
     fn advance(self: &Arc<Self>, id: u64, has_yielded: bool) -> Step {
         let mut state = self.state.lock();
         // A call that has its replies must not poll another pipeline: it would leave, and miss a wake-up during that poll.
-        if id < state.first_id || !state.is_busy && state.queue.front().is_none_or(|first| id < first.id) {
+        if state.awaited.binary_search(&id).is_err() && state.position(id).is_none() {
             return Step::Check;
         }
         if let Some(pipeline) = state.pipeline.take() {
@@ -194,21 +205,25 @@ impl Connection {
     }
 
     fn next_pipeline(self: &Arc<Self>, state: &mut State) -> (Pipeline, Vec<Request>) {
-        let Queued { id, mut shape, mut requests, replies } =
-            state.queue.pop_front().expect("a call is queued");
-        let mut calls = SmallVec::from_buf([(requests.len(), replies)]);
+        let mut first = state.queue.pop_front().expect("a call is queued");
+        let (mut shape, mut requests) = (first.shape, std::mem::take(&mut first.requests));
+        let mut calls = SmallVec::from_buf([first]);
         let node = &self.node.inner.common;
         // A full disk and `CLIENT PAUSE` each stop only some commands.
         if !state.queue.is_empty() && !node.peers.disks.restricts() && !node.context.pause.holds(true) {
             let has_local_reads = state.session.as_ref().is_some_and(|session| session.has_local_reads());
             while let Some(mut next) =
-                state.queue.pop_front_if(|next| shape.try_add(next.shape, has_local_reads))
+                state.queue.pop_front_if(|next| shape.try_add(next.shape, has_local_reads, &self.node))
             {
-                calls.push((next.requests.len(), next.replies));
-                requests.append(&mut next.requests);
+                if (shape.kind, next.shape.kind) == (Kind::Write, Kind::Read) {
+                    requests.extend_from_slice(&next.requests);
+                } else {
+                    requests.append(&mut next.requests);
+                }
+                calls.push(next);
             }
         }
-        (state.first_id, state.awaited) = (id, calls.len());
+        state.awaited.extend(calls.iter().map(|call| call.id));
         state.is_contended = calls.len() > 1 || !state.queue.is_empty();
         (Pipeline { calls, turn: self.begin_turn(state) }, requests)
     }
@@ -217,7 +232,7 @@ impl Connection {
         let waker = Waker::from(Arc::clone(&self.changed));
         if pipeline.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
             let mut state = self.state.lock();
-            if state.awaited > 0 {
+            if !state.awaited.is_empty() {
                 state.pipeline = Some(pipeline);
                 return Step::Wait;
             }
@@ -225,18 +240,25 @@ impl Connection {
         Step::Check
     }
 
+    /// Moves a read from the running pipeline to the front of the queue, where it joins no write.
+    fn repeat(&self, call: Queued) {
+        let mut state = self.state.lock();
+        if state.withdraw(call.id) {
+            state.queue.push_front(call);
+        }
+    }
+
     /// Withdraws a call whose future was dropped.
     fn cancel(&self, id: u64) {
         let mut state = self.state.lock();
-        if let Ok(position) = state.queue.binary_search_by_key(&id, |call| call.id) {
+        if let Some(position) = state.position(id) {
             state.queue.remove(position);
             drop(state);
             if position == 0 {
                 self.changed.0.notify_waiters();
             }
-        } else if id >= state.first_id {
-            state.awaited -= 1;
-            let abandoned = if state.awaited == 0 { state.pipeline.take() } else { None };
+        } else if state.withdraw(id) && state.awaited.is_empty() {
+            let abandoned = state.pipeline.take();
             drop(state);
             drop(abandoned);
         }
@@ -245,21 +267,49 @@ impl Connection {
 
 /// Calls that run together.
 struct Pipeline {
-    /// The number of requests of each call, and its channel. Closing that reports an unknown outcome.
-    calls: SmallVec<[(usize, oneshot::Sender<Vec<Value>>); 1]>,
+    /// Only the reads behind a write still have their requests.
+    calls: SmallVec<[Queued; 1]>,
     /// Declared last, because its end wakes the calls.
     turn: Turn,
 }
 
 impl Pipeline {
     async fn run(mut self, requests: Vec<Request>) {
-        let Ok(mut replies) = self.turn.round_trip(requests.into()).await else { return };
-        while let Some((count, call)) = self.calls.pop() {
-            let start = replies.len() - count;
-            // The call may have been dropped.
-            let _ =
-                call.send(if start == 0 { std::mem::take(&mut replies) } else { replies.split_off(start) });
+        let mut end = requests.len();
+        let mut replies = self.turn.known_replies(requests.into()).await;
+        let mut rejection = None;
+        if self.calls.len() > 1 {
+            replies.iter_mut().for_each(unshare);
+            rejection = self.last_write_error(&replies, end);
         }
+        // A repeated read must not see a later write that has succeeded.
+        let mut may_repeat = true;
+        while let Some(call) = self.calls.pop() {
+            let last_reply = replies.get(end - 1);
+            let is_known = last_reply.is_some();
+            let has_failed = !is_known || last_reply == rejection.as_ref();
+            may_repeat &= has_failed || call.shape.kind == Kind::Read;
+            let start = end - call.shape.requests;
+            if has_failed && may_repeat && !call.requests.is_empty() {
+                self.turn.connection.repeat(call);
+            } else if is_known {
+                // The call may have been dropped.
+                let _ = call.replies.send(if start == 0 {
+                    std::mem::take(&mut replies)
+                } else {
+                    replies.split_off(start)
+                });
+            }
+            replies.truncate(start);
+            end = start;
+        }
+    }
+
+    /// Returns the error of the last write. If the node has rejected its group, the group's reads have the same error.
+    fn last_write_error(&self, replies: &[Value], request_count: usize) -> Option<Value> {
+        let later_reads = self.calls.iter().rev().take_while(|call| call.shape.kind == Kind::Read);
+        let end = request_count - later_reads.map(|call| call.shape.requests).sum::<usize>();
+        replies.get(end.checked_sub(1)?).filter(|reply| matches!(reply, Value::Error(_))).cloned()
     }
 }
 
@@ -279,6 +329,12 @@ impl Turn {
         &mut self,
         requests: VecDeque<Request>,
     ) -> Result<Vec<Value>, ClientError> {
+        let count = requests.len();
+        let replies = self.known_replies(requests).await;
+        if replies.len() == count { Ok(replies) } else { Err(ClientError::Unknown) }
+    }
+
+    async fn known_replies(&mut self, requests: VecDeque<Request>) -> Vec<Value> {
         let name = requests.front().and_then(|request| request.get(0));
         let quits = name.is_some_and(|name| name.eq_ignore_ascii_case(b"QUIT"));
         let replies = round_trip(self.session(), requests).await;
@@ -294,6 +350,7 @@ impl Drop for Turn {
         {
             let mut state = self.connection.state.lock();
             (state.session, state.is_busy) = (self.session.take(), false);
+            state.awaited.clear();
         }
         self.connection.changed.0.notify_waiters();
     }

@@ -4,12 +4,17 @@
 //! - A pipeline is one read index or one group. So its writes are submitted at once, and a cancelled one cannot be left
 //!   waiting for a later poll.
 //! - A call that the node may reject or delay for a reason of its own runs alone, because a group fails as a whole.
+//! - Calls that fit the limits of a group one by one also fit them as a pipeline.
 
 use quorate_commands::{Args, ImmediateCommand, Route, SessionCommand};
 use quorate_resp::Request;
 use smallvec::SmallVec;
 
+use crate::node::Node;
 use crate::session::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX};
+
+/// More than a group counts for a request in addition to its frame, even in a transaction with tracking.
+const REQUEST_OVERHEAD_BYTES: usize = 256;
 
 /// How a call runs. A call with several requests has the greatest of their kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +63,7 @@ impl Kind {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shape {
     pub(super) kind: Kind,
-    requests: usize,
+    pub(super) requests: usize,
     reads: usize,
     bytes: usize,
 }
@@ -79,7 +84,7 @@ impl Shape {
     }
 
     /// Adds the next call to this pipeline, if it may join. A local read must not share a write's need for a quorum.
-    pub(super) fn try_add(&mut self, next: Shape, has_local_reads: bool) -> bool {
+    pub(super) fn try_add(&mut self, next: Shape, has_local_reads: bool, node: &Node) -> bool {
         let sum = Shape {
             kind: self.kind,
             requests: self.requests + next.requests,
@@ -91,10 +96,22 @@ impl Shape {
             (Kind::Write, Kind::Read) => !has_local_reads && sum.reads < GROUP_READS_MAX,
             _ => false,
         };
-        let joins = is_compatible && sum.requests < GROUP_REQUESTS_MAX && sum.bytes < GROUP_BYTES_MAX;
+        let joins = is_compatible
+            && sum.requests < GROUP_REQUESTS_MAX
+            && sum.bytes < GROUP_BYTES_MAX
+            && (sum.kind == Kind::Read || sum.fits_log(node));
         if joins {
             *self = sum;
         }
         joins
+    }
+
+    fn fits_log(self, node: &Node) -> bool {
+        let node = &node.inner.common;
+        let limits = &node.config.options.limits;
+        // A small disk rejects only groups that are larger than a batch.
+        let bytes_max = limits.group_bytes_max.min(limits.batch_bytes_max);
+        self.bytes + self.requests * REQUEST_OVERHEAD_BYTES <= bytes_max
+            && node.context.memory.fits_log(self.bytes)
     }
 }

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_resp::{Request, Value};
 use scopeguard::ScopeGuard;
 
-use super::{ClientError, PARTIAL_EFFECT};
+use super::PARTIAL_EFFECT;
 use crate::node::Node;
 use crate::parts::Stage;
 use crate::requests::coalesce;
@@ -15,11 +15,10 @@ use crate::session::{Flow, LOADING, Session};
 /// Replaces `-LOADING`, which promises a network client that its server will be back.
 const STOPPED: &str = "CLUSTERDOWN The node has stopped; the command was not executed";
 
-/// Returns one reply for each request. The session stays usable, even if the future is dropped.
-pub(super) async fn round_trip(
-    session: &mut Session<Node>,
-    mut requests: VecDeque<Request>,
-) -> Result<Vec<Value>, ClientError> {
+/// Returns one reply for each request, up to the first with an unknown outcome.
+///
+/// The session stays usable, even if the future is dropped.
+pub(super) async fn round_trip(session: &mut Session<Node>, mut requests: VecDeque<Request>) -> Vec<Value> {
     if session.client().has_pushes() {
         // Nothing reads them, and they would fill the output buffer.
         session.take_pushes();
@@ -47,7 +46,25 @@ pub(super) async fn round_trip(
     if flow == Flow::Continue {
         ScopeGuard::into_inner(session);
     }
-    if replies.len() == request_count { Ok(replies) } else { Err(ClientError::Unknown) }
+    if replies.len() <= request_count { replies } else { Vec::new() }
+}
+
+/// Copies a reply's strings out of the buffer of its round trip, which they would keep allocated.
+pub(super) fn unshare(reply: &mut Value) {
+    match reply {
+        Value::Simple(text)
+        | Value::Error(text)
+        | Value::Bulk(text)
+        | Value::BigNumber(text)
+        | Value::Verbatim { text, .. } => *text = Bytes::copy_from_slice(text),
+        Value::Array(items) | Value::Set(items) | Value::Push(items) => items.iter_mut().for_each(unshare),
+        Value::Map(pairs) => pairs.iter_mut().flat_map(|(key, value)| [key, value]).for_each(unshare),
+        Value::Attributed { attributes, value } => {
+            attributes.iter_mut().flat_map(|(key, value)| [key, value]).for_each(unshare);
+            unshare(value);
+        }
+        _ => {}
+    }
 }
 
 /// Executes all requests, and appends their replies to `output`.

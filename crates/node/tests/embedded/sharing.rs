@@ -1,0 +1,89 @@
+//! Calls that share a client do not share their failures, memory or waits.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use quorate::{Client, ClientError, NodeBuilder, Value};
+
+use crate::site::{Site, completes, run};
+
+/// Queues commands behind a watch, as if tasks had sent them at once, and releases them after `meanwhile`.
+async fn together(
+    client: &Client,
+    lines: &[&str],
+    meanwhile: impl Future,
+) -> Vec<Result<Value, ClientError>> {
+    let watch = client.watch(&["gate"]).await.unwrap();
+    let commands: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
+    let mut calls: Vec<_> = commands.iter().map(|args| Box::pin(client.execute(args))).collect();
+    assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
+    meanwhile.await;
+    drop(watch);
+    completes(join_all(calls)).await
+}
+
+#[tokio::test]
+async fn a_reply_does_not_keep_those_of_other_calls() {
+    let site = Site::single().await;
+    run(&site.client(), "MSET a 1 b 2").await;
+    let replies = together(&site.client(), &["GET a", "MGET a b"], async {}).await;
+    assert!(matches!(&replies[0], Ok(Value::Bulk(text)) if text.is_unique()));
+    let items = replies[1].as_ref().unwrap().as_array().unwrap();
+    assert!(matches!(&items[1], Value::Bulk(text) if text.is_unique()));
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn the_size_limit_applies_to_each_call() {
+    let site = Site::start(1, |mut options| {
+        options.limits.group_bytes_max = 256 << 10;
+        NodeBuilder::from(options)
+    })
+    .await;
+    let [fits, too_large] = [200 << 10, 300 << 10].map(|bytes| format!("SET key {}", "x".repeat(bytes)));
+    let replies = together(&site.client(), &[&fits, &fits, &too_large, "GET n", "INCR n"], async {}).await;
+    assert_eq!(Vec::from_iter(replies.iter().map(Result::is_ok)), [true, true, false, true, true]);
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_read_does_not_share_the_unknown_outcome_of_a_write() {
+    let site = Site::start(3, |mut options| {
+        options.limits.hold = Duration::from_secs(5);
+        NodeBuilder::from(options)
+    })
+    .await;
+    let mut nodes = Vec::from_iter(&site.nodes);
+    nodes.sort_by_cached_key(|node| node.report().leader != node.id().map(|id| id.0));
+    let outage = async { join_all(nodes[1..].iter().map(|node| node.kill())).await };
+    let replies = together(&nodes[0].client(), &["INCR n", "GET a", "INCR n", "GET b"], outage).await;
+    for read in [&replies[1], &replies[3]] {
+        assert!(read.as_ref().is_err_and(ClientError::had_no_effect), "{replies:?}");
+    }
+    nodes[0].kill().await;
+}
+
+#[tokio::test]
+async fn a_failed_read_is_not_repeated_behind_a_successful_write() {
+    let site = Site::single().await;
+    let lines = ["MSET a 1 b 2", "LLEN a", "DEL a", "LLEN b", "LPOP b", "LLEN b", "GET b"];
+    let replies = together(&site.client(), &lines, async {}).await;
+    let codes = Vec::from_iter(replies.iter().map(|reply| reply.as_ref().err().map(ClientError::code)));
+    let wrong = Some(Some("WRONGTYPE"));
+    assert_eq!(codes, [None, wrong, None, wrong, wrong, wrong, None]);
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn mixed_reads_and_writes_share_log_entries() {
+    let site = Site::single().await;
+    let before = site.nodes[0].applied();
+    let replies = together(&site.client(), &["INCR n", "GET n"].repeat(500), async {}).await;
+    for (count, pair) in (1_i64..).zip(replies.chunks(2)) {
+        assert_eq!(pair, [Ok(Value::Integer(count)), Ok(Value::Bulk(count.to_string().into()))]);
+    }
+    let entries = site.nodes[0].applied() - before;
+    assert!(entries < 200, "{entries} entries");
+    site.stop().await;
+}
