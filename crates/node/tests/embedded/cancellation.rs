@@ -209,3 +209,20 @@ async fn a_dropped_open_releases_its_directory() {
         .await;
     }
 }
+
+#[tokio::test]
+async fn a_cancelled_call_on_the_nodes_runtime_does_not_delay_its_client() {
+    let site = Site::single().await;
+    let (client, other) = (site.client(), site.client());
+    run(&other, "CLIENT PAUSE 3600000 WRITE").await;
+    let is_paused =
+        async || run(&other, "INFO clients").await.as_str().unwrap().contains("\nblocked_clients:1\r");
+    // It runs where `SAVE` does, and the pause holds it before it reads its arguments.
+    tokio::select! {
+        reply = client.execute(&["MIGRATE", "", "0", "missing", "0", "0"]) => panic!("not paused: {reply:?}"),
+        () = until(is_paused) => {}
+    }
+    assert_eq!(run(&client, "GET key").await, Value::Null);
+    run(&other, "CLIENT UNPAUSE").await;
+    site.stop().await;
+}

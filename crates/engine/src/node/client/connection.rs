@@ -24,6 +24,7 @@ use smallvec::SmallVec;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::coop;
+use tokio_util::sync::CancellationToken;
 
 use super::ClientError;
 use super::pipelining::{Kind, Shape};
@@ -50,6 +51,8 @@ struct State {
     next_id: u64,
     /// The running pipeline, except while it is being polled.
     pipeline: Option<BoxFuture<'static, ()>>,
+    /// Cancels the latest pipeline that ran on the node's runtime.
+    detached: Option<CancellationToken>,
     /// The ids of the running pipeline's calls that have not been dropped, in order.
     awaited: Vec<u64>,
     /// Whether the latest turn has overlapped with other calls.
@@ -189,11 +192,13 @@ impl Connection {
             return Step::Yield;
         }
         let (pipeline, requests) = self.next_pipeline(&mut state);
+        let detached =
+            (kind == Kind::Detached).then(|| state.detached.insert(CancellationToken::new()).clone());
         drop(state);
         // Tokio's budget belongs to one task, and would make the pipeline wait for that task's thread.
         let running: BoxFuture<'static, ()> = Box::pin(coop::unconstrained(pipeline.run(requests)));
-        if kind == Kind::Detached {
-            self.node.inner.tasks.spawn_detached(running);
+        if let Some(detached) = detached {
+            self.node.inner.tasks.spawn_detached(detached.run_until_cancelled_owned(running));
             return Step::Wait;
         }
         self.poll(running)
@@ -258,7 +263,7 @@ impl Connection {
                 self.changed.0.notify_waiters();
             }
         } else if state.withdraw(id) && state.awaited.is_empty() {
-            let abandoned = state.pipeline.take();
+            let abandoned = (state.pipeline.take(), state.detached.take().map(CancellationToken::drop_guard));
             drop(state);
             drop(abandoned);
         }
