@@ -1,5 +1,7 @@
 //! Calls that share a client do not share their failures, memory or waits.
 
+use std::future::poll_fn;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -85,5 +87,49 @@ async fn mixed_reads_and_writes_share_log_entries() {
     }
     let entries = site.nodes[0].applied() - before;
     assert!(entries < 200, "{entries} entries");
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_turn_does_not_wake_all_queued_watches() {
+    const TASKS: usize = 300;
+    let site = Site::single().await;
+    let client = Arc::new(site.client());
+    let tasks = (0..TASKS).map(|_| {
+        let (client, mut polls) = (client.clone(), 0_usize);
+        let mut call = Box::pin(async move {
+            let watch = client.watch(&["n"]).await.unwrap();
+            tokio::task::yield_now().await;
+            drop(watch);
+        });
+        tokio::spawn(poll_fn(move |context| {
+            polls += 1;
+            call.poll_unpin(context).map(|()| polls)
+        }))
+    });
+    let polls: usize = completes(join_all(tasks)).await.into_iter().map(Result::unwrap).sum();
+    assert!(polls < 30 * TASKS, "{polls} polls");
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn calls_behind_cancelled_blocking_calls_run() {
+    let site = Site::single().await;
+    let client = site.client();
+    for order in [[0, 1, 2], [2, 1, 0], [1, 0, 2]] {
+        let watch = client.watch(&["gate"]).await.unwrap();
+        let (mut pops, mut reads) = (Vec::new(), Vec::new());
+        for _ in 0..3 {
+            let (mut pop, mut read) = (Box::pin(client.blpop(&["empty"], None)), Box::pin(client.get("key")));
+            assert!(pop.as_mut().now_or_never().is_none() && read.as_mut().now_or_never().is_none());
+            pops.push(Some(pop));
+            reads.push(read);
+        }
+        for index in order {
+            pops[index] = None;
+        }
+        drop(watch);
+        assert_eq!(completes(join_all(reads)).await, [Ok(None), Ok(None), Ok(None)]);
+    }
     site.stop().await;
 }

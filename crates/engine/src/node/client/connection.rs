@@ -10,6 +10,7 @@
 //! Invariants:
 //! - Calls run in the order of their first polls. A read that has failed with a write is repeated, before all queued calls.
 //! - Unless it is exclusive, a call that is not being polled delays no other call.
+//! - A call behind a queued exclusive call waits at its own gate, so that a turn does not wake the whole queue.
 //! - A pipeline is dropped with the last of its calls.
 //! - No future is polled or dropped, and no waker is called, under the lock.
 
@@ -64,6 +65,21 @@ impl State {
         self.queue.binary_search_by_key(&id, |call| call.id).ok()
     }
 
+    /// Removes a queued call, and takes the gates that it has kept closed. Drop both outside the lock.
+    fn dequeue(&mut self, position: usize) -> (Queued, Vec<oneshot::Sender<()>>) {
+        let call = self.queue.remove(position).expect("the call is queued");
+        let mut gates = Vec::new();
+        if call.shape.kind == Kind::Exclusive && call.gate.is_none() {
+            for next in self.queue.range_mut(position..) {
+                gates.extend(next.gate.take());
+                if next.shape.kind == Kind::Exclusive {
+                    break;
+                }
+            }
+        }
+        (call, gates)
+    }
+
     /// Removes a call from the running pipeline, and returns whether it was there.
     fn withdraw(&mut self, id: u64) -> bool {
         self.awaited.binary_search(&id).map(|position| self.awaited.remove(position)).is_ok()
@@ -76,6 +92,8 @@ struct Queued {
     requests: Vec<Request>,
     /// Closing it reports an unknown outcome.
     replies: oneshot::Sender<Vec<Value>>,
+    /// Present while an exclusive call is queued before this one. Dropping it wakes the call.
+    gate: Option<oneshot::Sender<()>>,
 }
 
 /// Wakes all waiting calls, because the application may have stopped polling any one of them.
@@ -135,15 +153,23 @@ impl Connection {
 
     async fn wait(self: &Arc<Self>, shape: Shape, requests: Vec<Request>) -> Outcome {
         let (sender, mut replies) = oneshot::channel();
-        let id = {
+        let (id, opened) = {
             let mut state = self.state.lock();
             let id = state.next_id;
             state.next_id += 1;
             state.is_contended |= state.is_busy;
-            state.queue.push_back(Queued { id, shape, requests, replies: sender });
-            id
+            let is_gated = state
+                .queue
+                .back()
+                .is_some_and(|last| last.shape.kind == Kind::Exclusive || last.gate.is_some());
+            let (gate, opened) = is_gated.then(oneshot::channel).unzip();
+            state.queue.push_back(Queued { id, shape, requests, replies: sender, gate });
+            (id, opened)
         };
         let waiting = scopeguard::guard((), |()| self.cancel(id));
+        if let Some(opened) = opened {
+            let _ = opened.await;
+        }
         // A loop of reads that never wait must not starve the application's other tasks.
         coop::consume_budget().await;
         let mut has_yielded = false;
@@ -185,8 +211,10 @@ impl Connection {
             if first.id != id {
                 return Step::Wait;
             }
-            state.queue.pop_front();
-            return Step::Own(self.begin_turn(&mut state));
+            let (dequeued, turn) = (state.dequeue(0), self.begin_turn(&mut state));
+            drop(state);
+            drop(dequeued);
+            return Step::Own(turn);
         }
         if state.is_contended && !has_yielded {
             return Step::Yield;
@@ -257,8 +285,9 @@ impl Connection {
     fn cancel(&self, id: u64) {
         let mut state = self.state.lock();
         if let Some(position) = state.position(id) {
-            state.queue.remove(position);
+            let dequeued = state.dequeue(position);
             drop(state);
+            drop(dequeued);
             if position == 0 {
                 self.changed.0.notify_waiters();
             }
