@@ -102,6 +102,7 @@ pub struct Hooks {
     /// The process's allocator, for statistics, purging and compaction.
     pub allocator: Option<Allocator>,
     /// Whether the process belongs to an application. Its memory is then not all the node's, and its limits stay as they are.
+    /// Otherwise the node is never freed, so the process must exit or `exec` after [`serve`].
     pub is_embedded: bool,
     /// Called once, when all ports are bound.
     pub bound: Arc<dyn Fn(Started) + Send + Sync>,
@@ -212,6 +213,10 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let services =
         services::start(&options, config, environment).await.map_err(|error| start_error(&options, error))?;
     let node = services.node().clone();
+    if !hooks.is_embedded {
+        // The binary ends with `exit`, or restarts with `exec`. Both free the data far faster than dropping each key.
+        std::mem::forget(node.clone());
+    }
 
     let [clients, sentinel, admin, others] = std::array::from_fn(|_| TaskGroup::of(&node));
     let emulation = options.cluster_enabled.then(|| Emulation::new(node.clone(), &options, cluster_tls));

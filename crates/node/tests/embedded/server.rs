@@ -3,13 +3,17 @@
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
+use std::sync::Arc;
 use std::task::Poll;
 
 use futures_util::FutureExt;
 use quorate::{Phase, Server, serve};
+use quorate_server::Hooks;
+use quorate_server::settings::Loaded;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
+use tokio_util::sync::CancellationToken;
 
 use crate::cancellation::poll_up_to;
 use crate::site::{completes, exchange, read_to_end, run, until};
@@ -159,4 +163,27 @@ async fn a_dropped_stop_continues_and_serves_during_the_shutdown_delay() {
 async fn a_stop_finishes_the_requests_of_in_memory_connections() {
     let dir = TempDir::new().unwrap();
     crate::connections::assert_stop_finishes_pipeline(serving(&single(dir.path())).await.node()).await;
+}
+
+/// That an embedded server does free it is tested in `restarts.rs`.
+#[test]
+fn the_binarys_server_does_not_free_its_data_before_the_exit() {
+    let (dir, marker) = (TempDir::new().unwrap(), Arc::new(()));
+    let mut loaded = Loaded::new(|setting, options, text| (setting.set)(options, text));
+    loaded.apply_text("settings", &single(dir.path())).unwrap();
+    loaded.derive_defaults();
+    let (sender, mut started) = tokio::sync::mpsc::unbounded_channel();
+    let hooks = Hooks { bound: Arc::new(move |bound| drop(sender.send(bound.node))), ..Hooks::default() };
+    let (shutdown, held) = (CancellationToken::new(), marker.clone());
+    let serving = quorate_server::serve(loaded.options, hooks, shutdown.clone());
+    let stop = async {
+        let node = started.recv().await.unwrap();
+        node.observe_batches(move |_, _, _| drop(held.clone()));
+        node.serving().await.unwrap();
+        shutdown.cancel();
+    };
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(completes(async { tokio::join!(serving, stop).0 })).unwrap();
+    runtime.shutdown_timeout(quorate_server::RUNTIME_SHUTDOWN_TIMEOUT);
+    assert_eq!(Arc::strong_count(&marker), 2);
 }
