@@ -77,6 +77,7 @@ use self::cached_tunables::CachedTunables;
 use self::call_meter::CallMeter;
 use self::deliveries::Deliveries;
 pub use self::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, OUTPUT_BYTES_PAUSE};
+pub(crate) use self::grouping::is_plain_read;
 pub use self::in_memory::InMemoryBackend;
 use self::login::Login;
 use self::monitor::MonitorGuard;

@@ -133,3 +133,13 @@ async fn calls_behind_cancelled_blocking_calls_run() {
     }
     site.stop().await;
 }
+
+#[tokio::test]
+async fn reads_of_unpredictable_size_do_not_share_the_memory_of_a_group() {
+    let site = Site::single().await;
+    let before = site.nodes[0].applied();
+    let replies = together(&site.client(), &["INCR n", "EVAL_RO return(1) 0"].repeat(10), async {}).await;
+    assert!(replies.iter().all(Result::is_ok), "{replies:?}");
+    assert!(site.nodes[0].applied() - before >= 9);
+    site.stop().await;
+}

@@ -322,7 +322,7 @@ impl Pipeline {
             let last_reply = replies.get(end - 1);
             let is_known = last_reply.is_some();
             let has_failed = !is_known || last_reply == rejection.as_ref();
-            may_repeat &= has_failed || call.shape.kind == Kind::Read;
+            may_repeat &= has_failed || call.shape.kind != Kind::Write;
             let start = end - call.shape.requests;
             if has_failed && may_repeat && !call.requests.is_empty() {
                 self.turn.connection.repeat(call);
@@ -341,7 +341,7 @@ impl Pipeline {
 
     /// Returns the error of the last write. If the node has rejected its group, the group's reads have the same error.
     fn last_write_error(&self, replies: &[Value], request_count: usize) -> Option<Value> {
-        let later_reads = self.calls.iter().rev().take_while(|call| call.shape.kind == Kind::Read);
+        let later_reads = self.calls.iter().rev().take_while(|call| call.shape.kind != Kind::Write);
         let end = request_count - later_reads.map(|call| call.shape.requests).sum::<usize>();
         replies.get(end.checked_sub(1)?).filter(|reply| matches!(reply, Value::Error(_))).cloned()
     }

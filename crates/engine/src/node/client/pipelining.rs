@@ -11,7 +11,7 @@ use quorate_resp::Request;
 use smallvec::SmallVec;
 
 use crate::node::Node;
-use crate::session::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX};
+use crate::session::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, is_plain_read};
 
 /// More than a group counts for a request in addition to its frame, even in a transaction with tracking.
 const REQUEST_OVERHEAD_BYTES: usize = 256;
@@ -20,6 +20,8 @@ const REQUEST_OVERHEAD_BYTES: usize = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Read,
+    /// It joins no write, because its reply has no predictable size, and those of a group must fit into memory together.
+    UnmeasuredRead,
     Write,
     /// It runs alone.
     Alone,
@@ -38,7 +40,8 @@ impl Kind {
             return Kind::Exclusive;
         }
         match command.route_of(request.args()) {
-            Route::Read(_) => Kind::Read,
+            Route::Read(_) if is_plain_read(command) => Kind::Read,
+            Route::Read(_) => Kind::UnmeasuredRead,
             Route::Write(_) if !command.changes_settings() => Kind::Write,
             Route::Session(Session::Immediate(ImmediateCommand::Multi) | Session::Exec) if is_transaction => {
                 Kind::Read
@@ -92,14 +95,15 @@ impl Shape {
             bytes: self.bytes + next.bytes,
         };
         let is_compatible = match (self.kind, next.kind) {
-            (Kind::Read, Kind::Read) | (Kind::Write, Kind::Write) => true,
+            (Kind::Read | Kind::UnmeasuredRead, Kind::Read | Kind::UnmeasuredRead)
+            | (Kind::Write, Kind::Write) => true,
             (Kind::Write, Kind::Read) => !has_local_reads && sum.reads < GROUP_READS_MAX,
             _ => false,
         };
         let joins = is_compatible
             && sum.requests < GROUP_REQUESTS_MAX
             && sum.bytes < GROUP_BYTES_MAX
-            && (sum.kind == Kind::Read || sum.fits_log(node));
+            && (sum.kind != Kind::Write || sum.fits_log(node));
         if joins {
             *self = sum;
         }
