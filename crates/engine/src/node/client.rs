@@ -54,7 +54,11 @@ impl ClientError {
 
     /// Returns whether the command can be retried without the risk of executing it twice.
     ///
-    /// That is false for a script that has failed after a write. As in Redis, its writes stay.
+    /// That is false for a script that has raised an error after a write command, as a failed `redis.call` does. As in
+    /// Redis, its writes stay.
+    ///
+    /// It is true for every error that a script *returns*, from `redis.error_reply` or `redis.pcall`, even after a write.
+    /// Such an error is the script's result, and keeps its exact text. Handle it before you call this method.
     pub fn had_no_effect(&self) -> bool {
         matches!(self, ClientError::Reply(text) if !text.ends_with(PARTIAL_EFFECT))
     }
@@ -64,7 +68,8 @@ impl ClientError {
 /// connection, which starts in database 0.
 ///
 /// Tasks can share one client. Its commands run in the order of their first polls, and concurrent ones are pipelined. A
-/// blocking command or a [`Watch`] makes the later ones wait.
+/// blocking command or a [`Watch`] makes the later ones wait. If pipelined writes are rejected or have an unknown outcome,
+/// the reads between them are repeated, and may see any of those writes that has run.
 ///
 /// It starts in the node's read mode if that is `index` or `lease`, and otherwise in `index`: its reads are
 /// linearizable unless it sends `CLIENT READMODE LOCAL`.

@@ -8,8 +8,9 @@
 //! The connection has no task, so a read that need not wait completes on its caller's thread.
 //!
 //! Invariants:
-//! - Calls run in the order of their first polls.
+//! - Calls run in the order of their first polls. A read that has failed with a write is repeated, before all queued calls.
 //! - Unless it is exclusive, a call that is not being polled delays no other call.
+//! - A call behind a queued exclusive call waits at its own gate, so that a turn does not wake the whole queue.
 //! - A pipeline is dropped with the last of its calls.
 //! - No future is polled or dropped, and no waker is called, under the lock.
 
@@ -24,10 +25,11 @@ use smallvec::SmallVec;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::coop;
+use tokio_util::sync::CancellationToken;
 
 use super::ClientError;
 use super::pipelining::{Kind, Shape};
-use super::round_trip::round_trip;
+use super::round_trip::{round_trip, unshare};
 use crate::node::Node;
 use crate::session::{ReadMode, Session};
 
@@ -50,18 +52,48 @@ struct State {
     next_id: u64,
     /// The running pipeline, except while it is being polled.
     pipeline: Option<BoxFuture<'static, ()>>,
-    /// The id of the first call of the latest pipeline, and how many of its calls have not been dropped.
-    first_id: u64,
-    awaited: usize,
+    /// Cancels the latest pipeline that ran on the node's runtime.
+    detached: Option<CancellationToken>,
+    /// The ids of the running pipeline's calls that have not been dropped, in order.
+    awaited: Vec<u64>,
     /// Whether the latest turn has overlapped with other calls.
     is_contended: bool,
+}
+
+impl State {
+    fn position(&self, id: u64) -> Option<usize> {
+        self.queue.binary_search_by_key(&id, |call| call.id).ok()
+    }
+
+    /// Removes a queued call, and takes the gates that it has kept closed. Drop both outside the lock.
+    fn dequeue(&mut self, position: usize) -> (Queued, Vec<oneshot::Sender<()>>) {
+        let call = self.queue.remove(position).expect("the call is queued");
+        let mut gates = Vec::new();
+        if call.shape.kind == Kind::Exclusive && call.gate.is_none() {
+            for next in self.queue.range_mut(position..) {
+                gates.extend(next.gate.take());
+                if next.shape.kind == Kind::Exclusive {
+                    break;
+                }
+            }
+        }
+        (call, gates)
+    }
+
+    /// Removes a call from the running pipeline, and returns whether it was there.
+    fn withdraw(&mut self, id: u64) -> bool {
+        self.awaited.binary_search(&id).map(|position| self.awaited.remove(position)).is_ok()
+    }
 }
 
 struct Queued {
     id: u64,
     shape: Shape,
     requests: Vec<Request>,
+    /// Closing it reports an unknown outcome.
     replies: oneshot::Sender<Vec<Value>>,
+    /// Present while an exclusive call is queued before this one. Dropping it wakes the call.
+    gate: Option<oneshot::Sender<()>>,
 }
 
 /// Wakes all waiting calls, because the application may have stopped polling any one of them.
@@ -121,15 +153,23 @@ impl Connection {
 
     async fn wait(self: &Arc<Self>, shape: Shape, requests: Vec<Request>) -> Outcome {
         let (sender, mut replies) = oneshot::channel();
-        let id = {
+        let (id, opened) = {
             let mut state = self.state.lock();
             let id = state.next_id;
             state.next_id += 1;
             state.is_contended |= state.is_busy;
-            state.queue.push_back(Queued { id, shape, requests, replies: sender });
-            id
+            let is_gated = state
+                .queue
+                .back()
+                .is_some_and(|last| last.shape.kind == Kind::Exclusive || last.gate.is_some());
+            let (gate, opened) = is_gated.then(oneshot::channel).unzip();
+            state.queue.push_back(Queued { id, shape, requests, replies: sender, gate });
+            (id, opened)
         };
         let waiting = scopeguard::guard((), |()| self.cancel(id));
+        if let Some(opened) = opened {
+            let _ = opened.await;
+        }
         // A loop of reads that never wait must not starve the application's other tasks.
         coop::consume_budget().await;
         let mut has_yielded = false;
@@ -158,7 +198,7 @@ impl Connection {
     fn advance(self: &Arc<Self>, id: u64, has_yielded: bool) -> Step {
         let mut state = self.state.lock();
         // A call that has its replies must not poll another pipeline: it would leave, and miss a wake-up during that poll.
-        if id < state.first_id || !state.is_busy && state.queue.front().is_none_or(|first| id < first.id) {
+        if state.awaited.binary_search(&id).is_err() && state.position(id).is_none() {
             return Step::Check;
         }
         if let Some(pipeline) = state.pipeline.take() {
@@ -171,18 +211,22 @@ impl Connection {
             if first.id != id {
                 return Step::Wait;
             }
-            state.queue.pop_front();
-            return Step::Own(self.begin_turn(&mut state));
+            let (dequeued, turn) = (state.dequeue(0), self.begin_turn(&mut state));
+            drop(state);
+            drop(dequeued);
+            return Step::Own(turn);
         }
         if state.is_contended && !has_yielded {
             return Step::Yield;
         }
         let (pipeline, requests) = self.next_pipeline(&mut state);
+        let detached =
+            (kind == Kind::Detached).then(|| state.detached.insert(CancellationToken::new()).clone());
         drop(state);
         // Tokio's budget belongs to one task, and would make the pipeline wait for that task's thread.
         let running: BoxFuture<'static, ()> = Box::pin(coop::unconstrained(pipeline.run(requests)));
-        if kind == Kind::Detached {
-            self.node.inner.tasks.spawn_detached(running);
+        if let Some(detached) = detached {
+            self.node.inner.tasks.spawn_detached(detached.run_until_cancelled_owned(running));
             return Step::Wait;
         }
         self.poll(running)
@@ -194,21 +238,25 @@ impl Connection {
     }
 
     fn next_pipeline(self: &Arc<Self>, state: &mut State) -> (Pipeline, Vec<Request>) {
-        let Queued { id, mut shape, mut requests, replies } =
-            state.queue.pop_front().expect("a call is queued");
-        let mut calls = SmallVec::from_buf([(requests.len(), replies)]);
+        let mut first = state.queue.pop_front().expect("a call is queued");
+        let (mut shape, mut requests) = (first.shape, std::mem::take(&mut first.requests));
+        let mut calls = SmallVec::from_buf([first]);
         let node = &self.node.inner.common;
         // A full disk and `CLIENT PAUSE` each stop only some commands.
         if !state.queue.is_empty() && !node.peers.disks.restricts() && !node.context.pause.holds(true) {
             let has_local_reads = state.session.as_ref().is_some_and(|session| session.has_local_reads());
             while let Some(mut next) =
-                state.queue.pop_front_if(|next| shape.try_add(next.shape, has_local_reads))
+                state.queue.pop_front_if(|next| shape.try_add(next.shape, has_local_reads, &self.node))
             {
-                calls.push((next.requests.len(), next.replies));
-                requests.append(&mut next.requests);
+                if (shape.kind, next.shape.kind) == (Kind::Write, Kind::Read) {
+                    requests.extend_from_slice(&next.requests);
+                } else {
+                    requests.append(&mut next.requests);
+                }
+                calls.push(next);
             }
         }
-        (state.first_id, state.awaited) = (id, calls.len());
+        state.awaited.extend(calls.iter().map(|call| call.id));
         state.is_contended = calls.len() > 1 || !state.queue.is_empty();
         (Pipeline { calls, turn: self.begin_turn(state) }, requests)
     }
@@ -217,7 +265,7 @@ impl Connection {
         let waker = Waker::from(Arc::clone(&self.changed));
         if pipeline.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
             let mut state = self.state.lock();
-            if state.awaited > 0 {
+            if !state.awaited.is_empty() {
                 state.pipeline = Some(pipeline);
                 return Step::Wait;
             }
@@ -225,18 +273,26 @@ impl Connection {
         Step::Check
     }
 
+    /// Moves a read from the running pipeline to the front of the queue, where it joins no write.
+    fn repeat(&self, call: Queued) {
+        let mut state = self.state.lock();
+        if state.withdraw(call.id) {
+            state.queue.push_front(call);
+        }
+    }
+
     /// Withdraws a call whose future was dropped.
     fn cancel(&self, id: u64) {
         let mut state = self.state.lock();
-        if let Ok(position) = state.queue.binary_search_by_key(&id, |call| call.id) {
-            state.queue.remove(position);
+        if let Some(position) = state.position(id) {
+            let dequeued = state.dequeue(position);
             drop(state);
+            drop(dequeued);
             if position == 0 {
                 self.changed.0.notify_waiters();
             }
-        } else if id >= state.first_id {
-            state.awaited -= 1;
-            let abandoned = if state.awaited == 0 { state.pipeline.take() } else { None };
+        } else if state.withdraw(id) && state.awaited.is_empty() {
+            let abandoned = (state.pipeline.take(), state.detached.take().map(CancellationToken::drop_guard));
             drop(state);
             drop(abandoned);
         }
@@ -245,21 +301,49 @@ impl Connection {
 
 /// Calls that run together.
 struct Pipeline {
-    /// The number of requests of each call, and its channel. Closing that reports an unknown outcome.
-    calls: SmallVec<[(usize, oneshot::Sender<Vec<Value>>); 1]>,
+    /// Only the reads behind a write still have their requests.
+    calls: SmallVec<[Queued; 1]>,
     /// Declared last, because its end wakes the calls.
     turn: Turn,
 }
 
 impl Pipeline {
     async fn run(mut self, requests: Vec<Request>) {
-        let Ok(mut replies) = self.turn.round_trip(requests.into()).await else { return };
-        while let Some((count, call)) = self.calls.pop() {
-            let start = replies.len() - count;
-            // The call may have been dropped.
-            let _ =
-                call.send(if start == 0 { std::mem::take(&mut replies) } else { replies.split_off(start) });
+        let mut end = requests.len();
+        let mut replies = self.turn.known_replies(requests.into()).await;
+        let mut rejection = None;
+        if self.calls.len() > 1 {
+            replies.iter_mut().for_each(unshare);
+            rejection = self.last_write_error(&replies, end);
         }
+        // A repeated read must not see a later write that has succeeded.
+        let mut may_repeat = true;
+        while let Some(call) = self.calls.pop() {
+            let last_reply = replies.get(end - 1);
+            let is_known = last_reply.is_some();
+            let has_failed = !is_known || last_reply == rejection.as_ref();
+            may_repeat &= has_failed || call.shape.kind != Kind::Write;
+            let start = end - call.shape.requests;
+            if has_failed && may_repeat && !call.requests.is_empty() {
+                self.turn.connection.repeat(call);
+            } else if is_known {
+                // The call may have been dropped.
+                let _ = call.replies.send(if start == 0 {
+                    std::mem::take(&mut replies)
+                } else {
+                    replies.split_off(start)
+                });
+            }
+            replies.truncate(start);
+            end = start;
+        }
+    }
+
+    /// Returns the error of the last write. If the node has rejected its group, the group's reads have the same error.
+    fn last_write_error(&self, replies: &[Value], request_count: usize) -> Option<Value> {
+        let later_reads = self.calls.iter().rev().take_while(|call| call.shape.kind != Kind::Write);
+        let end = request_count - later_reads.map(|call| call.shape.requests).sum::<usize>();
+        replies.get(end.checked_sub(1)?).filter(|reply| matches!(reply, Value::Error(_))).cloned()
     }
 }
 
@@ -279,6 +363,12 @@ impl Turn {
         &mut self,
         requests: VecDeque<Request>,
     ) -> Result<Vec<Value>, ClientError> {
+        let count = requests.len();
+        let replies = self.known_replies(requests).await;
+        if replies.len() == count { Ok(replies) } else { Err(ClientError::Unknown) }
+    }
+
+    async fn known_replies(&mut self, requests: VecDeque<Request>) -> Vec<Value> {
         let name = requests.front().and_then(|request| request.get(0));
         let quits = name.is_some_and(|name| name.eq_ignore_ascii_case(b"QUIT"));
         let replies = round_trip(self.session(), requests).await;
@@ -294,6 +384,7 @@ impl Drop for Turn {
         {
             let mut state = self.connection.state.lock();
             (state.session, state.is_busy) = (self.session.take(), false);
+            state.awaited.clear();
         }
         self.connection.changed.0.notify_waiters();
     }
