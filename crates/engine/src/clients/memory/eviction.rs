@@ -138,7 +138,9 @@ impl ClientMemory {
         // The largest single request or reply from each position on.
         let mut singles: Vec<usize> = consumers.iter().map(|each| each.single_bytes).collect();
         (1..singles.len()).rev().for_each(|i| singles[i - 1] = singles[i - 1].max(singles[i]));
+        let mut spared_single = 0;
         for (consumer, single) in consumers.iter().zip(singles) {
+            let single = single.max(spared_single);
             // Read again each time: closing a push queue frees a shared message only with its last recipient.
             let bytes = buffers().saturating_sub(excused);
             let exceeded = if sum > setting && !consumer.is_protected {
@@ -146,6 +148,7 @@ impl ClientMemory {
             } else if bytes > limit && bytes.saturating_sub(single) > limit / 4 * 3 && !consumer.is_small {
                 (SHARE, self.share())
             } else {
+                spared_single = spared_single.max(consumer.single_bytes);
                 continue;
             };
             consumer.client.evict(registry, log, consumer.bytes, exceeded);
