@@ -170,10 +170,21 @@ fn a_draining_node_is_reported_as_a_down_replica() {
 #[test]
 fn the_doctor_reports_clients_that_find_no_master() {
     let cluster = start_cluster(1, &["--sentinel-bind", "127.0.0.1:0"]);
-    let mut client = Client::connect(sentinels(&cluster)[0]).expect("a connection");
-    wait_for("a known name resolves", || master(&mut client));
-    assert_eq!(sample(&cluster, 0, "quorate_request_outcomes_total{outcome=\"failed\"}"), Some(0.0));
+    let connect = || Client::connect(sentinels(&cluster)[0]).expect("a connection");
+    let failed = || sample(&cluster, 0, "quorate_request_outcomes_total{outcome=\"failed\"}");
+    let mut served = connect();
+    for _ in 0..10 {
+        call_line(&mut served, "AUTH unneeded");
+        call_line(&mut served, "SENTINEL master other");
+        wait_for("a known name resolves", || master(&mut served));
+    }
+    drop(served);
+    assert_eq!(failed(), Some(0.0), "the errors of a client that finds its master are harmless");
 
+    call_line(&mut connect(), "SENTINEL master other");
+    wait_until("a client that gives up counts once", || failed() == Some(1.0));
+
+    let mut client = connect();
     let finding = wait_for("the doctor finds the failed lookups", || {
         for line in ["SENTINEL get-master-addr-by-name other", "SENTINEL master other", "AUTH default2 wrong"]
         {

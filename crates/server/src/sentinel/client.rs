@@ -24,6 +24,9 @@ const SUBSCRIPTIONS_MAX: usize = 128;
 /// Longest name of a client, in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
+/// How many requests of a client may fail before it finds the master.
+const EARLY_FAILURES_MAX: u32 = 5;
+
 /// Each command's name, and its minimum and maximum arity (including the name).
 const COMMANDS: [(&str, usize, usize); 17] = [
     ("acl", 2, 3),
@@ -63,8 +66,12 @@ pub(super) struct Client {
     pub(super) login_error: Option<&'static str>,
     /// The name of the user that it has authenticated as.
     user: Option<Bytes>,
-    /// The failure of the last request, until it is counted.
+    /// Its latest failure, until it is counted.
     failure: Option<SentinelFailure>,
+    /// The number of its failed logins and lookups.
+    failures: u32,
+    /// Whether a lookup has succeeded, which shows that its failures are harmless.
+    has_found_master: bool,
     channels: BTreeSet<Bytes>,
     patterns: BTreeSet<Bytes>,
 }
@@ -78,6 +85,8 @@ impl Client {
             login_error: None,
             user: None,
             failure: None,
+            failures: 0,
+            has_found_master: false,
             channels: BTreeSet::new(),
             patterns: BTreeSet::new(),
         }
@@ -112,9 +121,19 @@ impl Client {
         }
     }
 
-    /// Counts the last request for the doctor, if it keeps the client from finding the master.
+    fn note_failure(&mut self, failure: SentinelFailure) {
+        self.failure = Some(failure);
+        self.failures = self.failures.saturating_add(1);
+    }
+
+    /// Returns whether its failures count at once. The first ones count at disconnection, as a lookup may follow.
+    pub(super) fn keeps_failing(&self) -> bool {
+        self.failures > EARLY_FAILURES_MAX
+    }
+
+    /// Counts the latest failure for the doctor, unless the client has found the master.
     pub(super) fn count_failure(&mut self, context: &ServerContext) {
-        if let Some(failure) = self.failure.take() {
+        if let Some(failure) = self.failure.take().filter(|_| !self.has_found_master) {
             failure.record(context, self.peer.addr.rsplit_once(':').unwrap_or_default().0);
         }
     }
@@ -161,7 +180,9 @@ impl Client {
             self.check_users_current()?;
         }
         if self.must_authenticate(tunables) && !is_allowed_before_auth {
-            self.failure = (*name == "sentinel").then_some(SentinelFailure::Login);
+            if *name == "sentinel" {
+                self.note_failure(SentinelFailure::Login);
+            }
             return Err(Error::text("NOAUTH Authentication required."));
         }
         let allowed_when_subscribed =
@@ -191,7 +212,7 @@ impl Client {
             "auth" => {
                 let (user, password) = match args.len() {
                     2 if !tunables.has_password && self.login_error.is_none() => {
-                        self.failure = Some(SentinelFailure::Login);
+                        self.note_failure(SentinelFailure::Login);
                         return Err(Error::text(NO_PASSWORD_SET));
                     }
                     2 => (DEFAULT_USER, args.at(1)),
@@ -248,9 +269,10 @@ impl Client {
                 Error::text(format!("NOPERM {}", denied.message(user, command, request, false)))
             })?;
         }
-        if subcommands::looked_up_name(args).is_some_and(|name| self.shared.find_master_name(name).is_none())
-        {
-            self.failure = Some(SentinelFailure::UnknownMaster);
+        match subcommands::looked_up_name(args).map(|name| self.shared.find_master_name(name).is_some()) {
+            Some(true) => self.has_found_master = true,
+            Some(false) => self.note_failure(SentinelFailure::UnknownMaster),
+            None => self.has_found_master |= args.is(1, "masters"),
         }
         Ok(match subcommands::execute(&self.shared, args, reply)? {
             SideEffect::None => Action::Continue,
@@ -329,7 +351,7 @@ impl Client {
     fn authenticate(&mut self, user: &[u8], password: &[u8], tunables: &Tunables) -> Result<(), Error> {
         self.check_users_current()?;
         let Some(user) = tunables.users.authenticate(user, password) else {
-            self.failure = Some(SentinelFailure::Login);
+            self.note_failure(SentinelFailure::Login);
             return Err(Error::text(WRONG_PASSWORD));
         };
         self.user = Some(user.name().clone());

@@ -140,7 +140,9 @@ impl<B: Backend> Connection<B> {
                         Action::Failover => (self.facade.failover)(),
                         Action::Close => return false,
                     }
-                    self.client.count_failure(self.facade.backend.context());
+                    if self.client.keeps_failing() {
+                        self.client.count_failure(self.facade.backend.context());
+                    }
                     self.has_backlog = self.reply.len() >= REPLIES_BYTES;
                 }
                 Ok(None) => return true,
@@ -172,6 +174,12 @@ impl<B: Backend> Connection<B> {
             self.client.deliver(&event, &mut self.reply);
         }
         false
+    }
+}
+
+impl<B: Backend> Drop for Connection<B> {
+    fn drop(&mut self) {
+        self.client.count_failure(self.facade.backend.context());
     }
 }
 
