@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 
-use crate::unusable_files::UnusableFiles;
+use crate::unusable_files::{UnusableFiles, is_pipe};
 use crate::{Secret, ServeError};
 
 /// How often the files are reread.
@@ -39,6 +39,7 @@ type OnChange = Box<dyn Fn(&[Secret]) + Send>;
 pub(crate) struct SecretFile {
     name: &'static str,
     path: PathBuf,
+    is_pipe: bool,
     known: Vec<Secret>,
     /// The last read error, so that it is logged only once.
     last_error: String,
@@ -52,10 +53,11 @@ impl SecretFile {
         path: PathBuf,
         on_change: OnChange,
     ) -> Result<SecretFile, ServeError> {
+        let is_pipe = is_pipe(&path);
         let (known, warning) = Secret::read_with_warning(name, &path)?;
         warn(name, warning);
         on_change(&known);
-        Ok(SecretFile { name, path, known, last_error: String::new(), on_change })
+        Ok(SecretFile { name, path, is_pipe, known, last_error: String::new(), on_change })
     }
 
     /// Like [`SecretFile::open`], and returns a set that follows the file.
@@ -67,6 +69,10 @@ impl SecretFile {
         let list = secrets.clone();
         let file = SecretFile::open(name, path, Box::new(move |known| *list.0.write() = known.to_vec()))?;
         Ok((file, secrets))
+    }
+
+    fn is_usable(&self) -> bool {
+        self.is_pipe || self.last_error.is_empty()
     }
 
     fn reload(&mut self) {
@@ -101,7 +107,7 @@ pub(crate) async fn watch(mut files: Vec<SecretFile>, unusable: UnusableFiles) {
     let check = move |_| {
         for file in &mut files {
             file.reload();
-            unusable.record(file.name, file.last_error.is_empty());
+            unusable.record(file.name, file.is_usable());
         }
         ControlFlow::Continue(())
     };
@@ -133,5 +139,14 @@ mod tests {
         fs::remove_file(&path).expect("removed");
         file.reload();
         assert!(file.last_error.contains("token") && secrets.matches(new.as_bytes()));
+        assert!(!file.is_usable());
+    }
+
+    #[test]
+    fn a_drained_pipe_is_not_an_unusable_secret_file() {
+        let (_reader, path) = crate::unusable_files::tests::pipe_with("0123456789abcdef");
+        let (mut file, secrets) = SecretFile::open_shared("secret-file", path).expect("a secret");
+        file.reload();
+        assert!(file.is_usable() && secrets.matches(b"0123456789abcdef"));
     }
 }

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +42,8 @@ impl UnusableFiles {
         endpoint: &str,
         error: Option<&quorate_tls::Error>,
     ) {
+        let error = error
+            .filter(|error| !matches!(error, quorate_tls::Error::Contents { path, .. } if is_pipe(path)));
         self.set(endpoint, error.map(|error| tls_setting(options, endpoint, error)));
     }
 
@@ -81,6 +84,11 @@ impl UnusableFiles {
     }
 }
 
+/// Returns whether reading `path` consumes its contents, as with `<(command)`. The next start gets them again.
+pub(crate) fn is_pipe(path: &Path) -> bool {
+    path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo())
+}
+
 fn startup_problem(setting: &'static str, path: &Path) -> Option<String> {
     if setting == settings::REQUIREPASS_FILE.name {
         return password(setting, path).err().map(|error| error.to_string());
@@ -107,4 +115,32 @@ fn tls_setting(options: &ServeOptions, endpoint: &str, error: &quorate_tls::Erro
     let mut files = of_peers.into_iter().filter(|_| endpoint == "peers").chain(shared);
     let named = files.find(|(_, file)| file.is_some() && file.as_ref() == path);
     named.map_or(settings::TLS_CERT_FILE.name, |(name, _)| name)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::io::{PipeReader, Write};
+    use std::os::fd::AsRawFd;
+    use std::path::PathBuf;
+
+    use super::*;
+
+    /// Returns a pipe and its path, like `<(printf text)`.
+    pub(crate) fn pipe_with(text: &str) -> (PipeReader, PathBuf) {
+        let (reader, mut writer) = std::io::pipe().expect("a pipe");
+        writer.write_all(text.as_bytes()).expect("written");
+        let path = format!("/proc/self/fd/{}", reader.as_raw_fd());
+        (reader, path.into())
+    }
+
+    #[test]
+    fn a_drained_pipe_is_not_an_unusable_tls_file() {
+        let ((_reader, pipe), file) = (pipe_with(""), tempfile::NamedTempFile::new().expect("a file"));
+        for (path, reported) in [(pipe, 0), (file.path().to_owned(), 1)] {
+            let unusable = UnusableFiles::default();
+            let error = quorate_tls::Error::Contents { path, what: "empty".into() };
+            unusable.record_tls(&ServeOptions::default(), "clients", Some(&error));
+            assert_eq!(unusable.settings().len(), reported);
+        }
+    }
 }

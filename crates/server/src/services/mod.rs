@@ -14,8 +14,9 @@
 pub(crate) mod declared_files;
 mod voters_file;
 
+use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_archive::Archive;
@@ -28,7 +29,7 @@ use self::voters_file::VotersFile;
 use crate::archiver::{Archiver, ArchiverTask};
 use crate::doctor::{self, Observer};
 use crate::task_group::TaskGroup;
-use crate::unusable_files::UnusableFiles;
+use crate::unusable_files::{UnusableFiles, is_pipe};
 use crate::{ArchiveStatus, ServeError, ServeOptions};
 
 /// Defines a service's interface to its node: a handle with only the listed methods of [`Node`].
@@ -62,17 +63,30 @@ pub trait FileSystem: Send + Sync {
     fn read_text(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>>;
 }
 
-struct HostFiles;
+#[derive(Default)]
+struct HostFiles {
+    /// The last contents of each pipe. A drained pipe must not look like a file that was emptied.
+    pipes: parking_lot::Mutex<BTreeMap<PathBuf, Vec<u8>>>,
+}
 
 impl FileSystem for HostFiles {
     fn read_text(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-        quorate_tls::read_text(path, bytes_max)
+        let bytes = quorate_tls::read_text(path, bytes_max)?;
+        if !is_pipe(path) {
+            return Ok(bytes);
+        }
+        let mut pipes = self.pipes.lock();
+        let last = pipes.entry(path.to_owned()).or_default();
+        if !bytes.is_empty() {
+            *last = bytes;
+        }
+        Ok(last.clone())
     }
 }
 
 /// Returns the host's file system.
 pub(crate) fn host_files() -> Arc<dyn FileSystem> {
-    Arc::new(HostFiles)
+    Arc::new(HostFiles::default())
 }
 
 /// The files that services follow, with their contents at startup.
@@ -197,6 +211,22 @@ impl Services {
         match restart {
             Restart::Removed => self.node.blocking().run(move || node.retire_data()).await,
             Restart::PeersChanged => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drained_pipe_keeps_its_contents_and_an_emptied_file_does_not() {
+        let (_reader, pipe) = crate::unusable_files::tests::pipe_with("3");
+        let (system, file) = (host_files(), tempfile::NamedTempFile::new().expect("a file"));
+        for text in ["3", ""] {
+            std::fs::write(file.path(), text).expect("written");
+            assert_eq!(system.read_text(file.path(), 100).expect("readable"), text.as_bytes());
+            assert_eq!(system.read_text(&pipe, 100).expect("readable"), b"3");
         }
     }
 }
