@@ -48,6 +48,21 @@ fn without_a_quorum_a_client_gets_an_error_that_redis_has_or_is_disconnected() {
 }
 
 #[test]
+fn a_shutdown_without_a_quorum_waits_for_drain_max_only_once() {
+    const DRAIN_MAX: Duration = Duration::from_secs(8);
+    let mut cluster = start_cluster(3, &["--drain-max", "8s", "--hold-max", "60s"]);
+    let node = cluster.leader();
+    let mut worker = cluster.client(node);
+    worker.send(&[&["BLPOP", "jobs", "0"]]).unwrap();
+    wait_until_blocked(&cluster, node, 1);
+    (0..3).filter(|other| *other != node).for_each(|other| cluster.kill(other));
+    wait_until("the node has lost its quorum", || cluster.nodes[node].get("/readyz").is_err());
+    let began = Instant::now();
+    cluster.stop(node);
+    assert!(began.elapsed() < 2 * DRAIN_MAX, "{:?}", began.elapsed());
+}
+
+#[test]
 fn a_removed_node_disconnects_the_clients_that_wait_for_it() {
     let cluster = start_cluster(3, &[]);
     let node = cluster.follower();

@@ -292,7 +292,9 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         if !has_failed {
             node.drain().await;
         }
+        let began = tokio::time::Instant::now();
         tokio::join!(biased; clients.shutdown(), node.finish_streams(&streams));
+        let waited = began.elapsed();
         others.shutdown().await;
         services.stop(!has_failed && !is_starting).await;
         // Stopped late, so that it keeps redirecting clients to other nodes.
@@ -301,7 +303,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
             node.notify_peers_of_shutdown().await;
         }
         if node.long_command().is_none() {
-            node.stop().await;
+            node.stop_after_waiting(waited).await;
         } else if tokio::time::timeout(BUSY_SHUTDOWN_TIMEOUT, node.kill()).await.is_err() {
             tracing::warn!(
                 "exiting during a long command; the node runs it again when it starts, unless it only reads"

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use quorate_raft::{CriticalTasks, LogId, NodeId};
@@ -210,7 +211,16 @@ impl Node {
     /// Shuts the node down gracefully: transfers leadership, waits up to `drain-max` for open
     /// requests, and closes the log.
     pub async fn stop(&self) {
-        self.inner.supervisor.stop(self.inner.common.config.options.drain_max).await;
+        self.stop_after_waiting(Duration::ZERO).await;
+    }
+
+    /// Like [`Node::stop`], for a caller that has already `waited` a part of `drain-max` for its connections.
+    pub async fn stop_after_waiting(&self, waited: Duration) {
+        /// The time that remains for committing the delivery acknowledgements of the last connections.
+        const LAST_ACKS_TIMEOUT: Duration = Duration::from_secs(1);
+        let drain_max = self.inner.common.config.options.drain_max;
+        let rest = drain_max.saturating_sub(waited).max(LAST_ACKS_TIMEOUT);
+        self.inner.supervisor.stop(rest.min(drain_max)).await;
     }
 
     /// Returns the spawner for critical tasks, such as listeners. If a critical task exits before the node
