@@ -283,6 +283,22 @@ fn a_graceful_shutdown_uploads_the_last_writes() {
 }
 
 #[test]
+fn a_shutdown_before_the_first_upload_archives_the_writes() {
+    // A busy machine may exceed the shutdown's time limits, but never without the warning.
+    let cluster = wait_for("a shutdown without a warning", || {
+        let mut cluster = prepare_archiving(1, "1h", &[]);
+        cluster.spawn(0);
+        wait_until("the first write", || {
+            let reply = cluster.client(0).call(&["SET", "key", "just after the start"]);
+            reply.is_ok_and(|reply| crate::error_text(&reply).is_none())
+        });
+        cluster.stop(0);
+        (!cluster.has_logged(0, "cannot archive the last entries")).then_some(cluster)
+    });
+    assert!(has_text(&read_archive(&cluster).1, "just after the start"));
+}
+
+#[test]
 fn a_leader_that_sees_another_archive_reports_it_and_keeps_the_log_for_the_right_one() {
     let mut cluster = start_archiving(3, &[]);
     let (old, archive, share) = (cluster.leader(), archive_dir(&cluster), cluster.dir().join("share"));

@@ -288,6 +288,9 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let has_failed = outcome.is_err();
     let is_starting = matches!(*node.phase().borrow(), Phase::Starting(_));
     let stop_all = async {
+        if let Some(archiver) = services.archiver.as_ref().filter(|_| !has_failed && !is_starting) {
+            archiver.wait_for_start().await;
+        }
         // Transfer leadership while this node still serves, then finish its clients' in-flight requests.
         if !has_failed {
             node.drain().await;

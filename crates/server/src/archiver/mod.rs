@@ -56,6 +56,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the last upload may delay a graceful shutdown.
 const LAST_UPLOAD_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a graceful shutdown waits for the leader to start the archive.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The entries that are read to find a timestamp. Blank and membership entries have none.
 const LAG_PROBE_ENTRIES: u64 = 16;
 const LAG_PROBE_BYTES: usize = 64 << 10;
@@ -74,6 +77,8 @@ enum Error {
     OtherArchive(u64),
     #[error("the last uploaded file has disappeared from the archive; check the mount of its directory")]
     Replaced,
+    #[error("the leader has not started the archive at this location")]
+    NotStarted,
     #[error("the upload of snapshot {0} was too slow, and its disk space was needed")]
     SnapshotDeleted(String),
     #[error("cannot read this node's snapshot: {0}")]
@@ -176,6 +181,19 @@ impl Archiver {
             self.adopt_leader_report().await;
         }
         self.status()
+    }
+
+    /// Waits briefly until the leader has started the archive, or has failed to. The last upload can only continue an
+    /// archive. Followers wait too, because the leader needs a quorum.
+    pub(crate) async fn wait_for_start(&self) {
+        let is_started = || self.state.lock().unarchived.is_some();
+        let started = async {
+            while !is_started() && self.current_status().await.error.is_none() {
+                sleep(START_POLL_INTERVAL).await;
+            }
+        };
+        // After a timeout, the last upload logs the warning.
+        let _ = timeout(START_TIMEOUT.min(Duration::from_millis(self.options.drain_ms_max)), started).await;
     }
 
     /// Returns this node's own counters.

@@ -132,3 +132,14 @@ async fn a_running_leader_notices_entries_beyond_its_log() {
     assert_eq!(fixture.archiver.status().cluster, Some(cluster.branch(1).to_string()));
     fixture.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_upload_fails_if_no_leader_has_started_the_archive() {
+    let fixture = Fixture::start().await;
+    fixture.thread.finish().await;
+    fixture.archiver.state.lock().unarchived = None;
+    let other = ClusterId::from(!fixture.node.retained().unwrap().cluster);
+    let result = fixture.archiver.upload_applied(other).await;
+    assert!(matches!(result, Err(Error::NotStarted)), "{result:?}");
+    fixture.node.stop().await;
+}

@@ -71,10 +71,8 @@ impl Archiver {
         }
         let head = self.archive.head(cluster).await?;
         let start = known.filter(|known| *known == 0 && head.branch == 0);
-        let Some(next) = head.end.next_index().or(start).filter(|next| *next < applied_end) else {
-            return Ok(());
-        };
-        if self.compare(head).await? != History::Other {
+        let next = head.end.next_index().or(start).ok_or(Error::NotStarted)?;
+        if next < applied_end && self.compare(head).await? != History::Other {
             let mut cursor = Cursor::at(next);
             while self.upload_segment(head.id, &mut cursor, applied_end).await?.is_some() {}
         }
