@@ -293,11 +293,16 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let has_failed = outcome.is_err();
     let is_starting = matches!(*node.phase().borrow(), Phase::Starting(_));
     let stop_all = async {
+        if let Some(archiver) = services.archiver.as_ref().filter(|_| !has_failed && !is_starting) {
+            archiver.wait_for_start().await;
+        }
         // Transfer leadership while this node still serves, then finish its clients' in-flight requests.
         if !has_failed {
             node.drain().await;
         }
+        let began = tokio::time::Instant::now();
         tokio::join!(biased; clients.shutdown(), node.finish_streams(&streams));
+        let waited = began.elapsed();
         others.shutdown().await;
         services.stop(!has_failed && !is_starting).await;
         // Stopped late, so that it keeps redirecting clients to other nodes.
@@ -306,7 +311,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
             node.notify_peers_of_shutdown().await;
         }
         if node.long_command().is_none() {
-            node.stop().await;
+            node.stop_after_waiting(waited).await;
         } else if tokio::time::timeout(BUSY_SHUTDOWN_TIMEOUT, node.kill()).await.is_err() {
             tracing::warn!(
                 "exiting during a long command; the node runs it again when it starts, unless it only reads"
