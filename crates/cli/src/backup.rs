@@ -53,7 +53,7 @@ pub(crate) fn run(args: &BackupArgs) -> Result<(), Failure> {
     let endpoint = args.admin.endpoint(Fallback::DevCluster)?;
     let client =
         |url: &String, time_max| Endpoint { urls: vec![url.clone()], ..endpoint.clone() }.client(time_max);
-    let fetched = fetch(&endpoint.urls, client, &part);
+    let fetched = fetch(&AdminClient::stalled_last(&endpoint, SNAPSHOT_TIMEOUT), client, &part);
     let checked = fetched.and_then(|()| backup::verify(&part, true).map_err(|e| backup_failure(&part, e)));
     let contents = match checked {
         Ok(contents) => contents,

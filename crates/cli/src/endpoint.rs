@@ -149,7 +149,8 @@ impl Endpoint {
         self.admin_token.iter().chain(read_token).map(Some).chain([None]).collect()
     }
 
-    pub(crate) fn client(self, timeout: Duration) -> AdminClient {
+    pub(crate) fn client(mut self, timeout: Duration) -> AdminClient {
+        self.urls = AdminClient::stalled_last(&self, timeout);
         AdminClient::of(self, timeout)
     }
 }

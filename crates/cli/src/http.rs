@@ -98,6 +98,32 @@ impl AdminClient {
         Self::of(self.endpoint.clone(), timeout)
     }
 
+    /// Returns the URLs, with those of stalled nodes last if a later node responds.
+    ///
+    /// A paused node still accepts connections, and a change that was sent to it cannot be sent to another node. So a
+    /// harmless request goes first. Any response keeps a URL in its place, since a proxy may lack the route.
+    pub(crate) fn stalled_last(endpoint: &Endpoint, timeout: Duration) -> Vec<String> {
+        let mut urls = endpoint.urls.clone();
+        if urls.len() < 2 || timeout <= CONNECT_TIMEOUT {
+            return urls;
+        }
+        let probe = Self::of(endpoint.clone(), CONNECT_TIMEOUT);
+        let mut stalled = Vec::new();
+        for url in &endpoint.urls {
+            match probe.agent.get(format!("{url}/livez")).call() {
+                // This could be a proxy without a node, which is no better than a slow node.
+                Ok(response) if !stalled.is_empty() && !response.status().is_success() => break,
+                Ok(_) => {
+                    urls.sort_by_key(|url| stalled.contains(url));
+                    break;
+                }
+                Err(ureq::Error::Timeout(_)) => stalled.push(url.clone()),
+                Err(_) => {}
+            }
+        }
+        urls
+    }
+
     /// Makes the next node the first.
     pub(crate) fn rotate(&mut self) {
         if !self.endpoint.urls.is_empty() {

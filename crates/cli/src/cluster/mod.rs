@@ -163,7 +163,11 @@ struct ChangeOptions {
 /// Runs the subcommand and prints its result.
 pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
     let endpoint = args.admin.endpoint(Fallback::dev_cluster(args.json))?;
-    let client = endpoint.client(args.timeout);
+    let client = match args.action {
+        // The node that receives this request decides which writes are lost.
+        Action::AcceptLoss => AdminClient::of(endpoint, args.timeout),
+        _ => endpoint.client(args.timeout),
+    };
     let result = match &args.action {
         Action::Status { watch: None } => status(&client, args.json),
         Action::Status { watch: Some(pause) } => watch::run(&client, *pause, args.json),

@@ -64,3 +64,31 @@ fn the_read_only_token_is_not_offered_where_it_would_be_rejected() {
     assert!(has_token("GET", "/v1/cluster") && has_token("GET", "/v1/slow?count=1"));
     assert!(!has_token("POST", "/v1/backups") && !has_token("GET", "/v1/backups/1?offset=0"));
 }
+
+fn listing(addresses: &[SocketAddr]) -> Endpoint {
+    Endpoint {
+        urls: addresses.iter().map(|address| format!("http://{address}")).collect(),
+        ..Endpoint::default()
+    }
+}
+
+#[test]
+fn a_change_is_not_sent_to_a_paused_node() {
+    let paused = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (running, requests) = fixed_server(b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n7");
+    let client = listing(&[paused.local_addr().unwrap(), running]).client(Duration::from_secs(60));
+    assert_eq!(client.send::<u8>("POST", "/v1/snapshots", None).unwrap(), 7);
+    assert_eq!(requests.try_iter().filter(|request| request.starts_with("POST")).count(), 1);
+}
+
+#[test]
+fn a_proxy_and_a_slow_node_without_an_alternative_keep_their_place() {
+    let slow = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (proxy, _) = fixed_server(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n");
+    let (running, requests) = fixed_server(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
+    for addresses in [&[running][..], &[proxy, running], &[slow.local_addr().unwrap(), proxy]] {
+        let endpoint = listing(addresses);
+        assert_eq!(AdminClient::stalled_last(&endpoint, Duration::from_secs(60)), endpoint.urls);
+    }
+    assert_eq!(requests.try_iter().count(), 0);
+}
