@@ -66,16 +66,21 @@ pub(super) fn signals() -> std::io::Result<mpsc::Receiver<()>> {
 }
 
 /// The supervisors of all nodes.
-struct Nodes<'a> {
-    plan: &'a Plan,
+struct Nodes {
+    /// Startup drops the nodes that were removed from the cluster. Their processes still run.
+    plan: Plan,
+    /// The nodes that started without data. They join even if they were removed.
+    blank: Vec<u32>,
     controls: BTreeMap<u32, mpsc::Sender<Control>>,
     tasks: Vec<JoinHandle<()>>,
     events: mpsc::UnboundedReceiver<Event>,
     client: AdminClient,
 }
 
-impl<'a> Nodes<'a> {
-    fn start(plan: &'a Plan) -> Self {
+impl Nodes {
+    fn start(plan: &Plan) -> Self {
+        let blank = plan.nodes.iter().filter(|node| !node.dir.join("identity").exists());
+        let blank = blank.map(|node| node.number).collect();
         let (sender, events) = mpsc::unbounded_channel();
         let (mut controls, mut tasks) = (BTreeMap::new(), Vec::new());
         for node in &plan.nodes {
@@ -84,10 +89,17 @@ impl<'a> Nodes<'a> {
             tasks.push(tokio::spawn(supervise(node.clone(), received, sender.clone())));
         }
         let urls: Vec<String> = plan.nodes.iter().map(|node| node.admin_url()).collect();
-        Self { plan, controls, tasks, events, client: AdminClient::new(&urls, ADMIN_TIMEOUT) }
+        Self {
+            plan: plan.clone(),
+            blank,
+            controls,
+            tasks,
+            events,
+            client: AdminClient::new(&urls, ADMIN_TIMEOUT),
+        }
     }
 
-    /// Waits until every node is ready, then runs the smoke test.
+    /// Waits until every member is ready, then runs the smoke test.
     async fn bring_up(&mut self, options: &RunOptions, screen: &mut Screen) -> Result<(), Failure> {
         let start = Instant::now();
         let mut reason = "no node responded".to_owned();
@@ -132,12 +144,27 @@ impl<'a> Nodes<'a> {
                 waiting.retain(|number| *number != node);
                 screen.emit(&Event::NodeReady { node });
             }
+            self.drop_removed(&mut waiting).await;
             if waiting.is_empty() {
                 return Ok(());
             }
             *reason = self.why_not_ready(&waiting);
             sleep(STARTUP_POLL_INTERVAL).await;
         }
+    }
+
+    /// Stops waiting for the nodes that a ready node does not list as members, since they never become ready.
+    async fn drop_removed(&mut self, waiting: &mut Vec<u32>) {
+        let may_be_removed = |number: u32| waiting.contains(&number) && !self.blank.contains(&number);
+        let ready = self.plan.nodes.iter().find(|node| !waiting.contains(&node.number));
+        let Some(ready) = ready.filter(|_| waiting.iter().copied().any(may_be_removed)) else { return };
+        let client = AdminClient::new(&[ready.admin_url()], ADMIN_TIMEOUT);
+        let Ok(Ok(status)) = spawn_blocking(move || client.status()).await else { return };
+        let is_member = |number: u32| status.nodes.values().any(|member| member.number == number);
+        self.plan
+            .nodes
+            .retain(|node| !status.quorum || is_member(node.number) || !may_be_removed(node.number));
+        waiting.retain(|number| self.plan.nodes.iter().any(|node| node.number == *number));
     }
 
     /// Returns those of `numbers` that report ready.

@@ -152,6 +152,17 @@ fn plan(dir: &Path, command: impl Fn(u16, u16, u16) -> Vec<OsString>) -> Plan {
     panic!("no free ports");
 }
 
+fn fake_plan(dir: &Path) -> Plan {
+    let (program, value) = (std::env::current_exe().expect("this program"), dir.join("value"));
+    plan(dir, |_, resp, admin| {
+        shell(&format!(
+            "{FAKE}='{resp} {admin} {}' exec '{}' --exact dev::cluster::tests::fake_node --nocapture",
+            value.display(),
+            program.display()
+        ))
+    })
+}
+
 fn shell(script: &str) -> Vec<OsString> {
     ["/bin/sh", "-c", script].map(Into::into).to_vec()
 }
@@ -163,14 +174,7 @@ fn options(kill_leader_every: Option<Duration>, start_max: Duration) -> RunOptio
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_comes_up_survives_kills_and_stops() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let (program, value) = (std::env::current_exe().expect("this program"), dir.path().join("value"));
-    let plan = plan(dir.path(), |_, resp, admin| {
-        shell(&format!(
-            "{FAKE}='{resp} {admin} {}' exec '{}' --exact dev::cluster::tests::fake_node --nocapture",
-            value.display(),
-            program.display()
-        ))
-    });
+    let plan = fake_plan(dir.path());
     let captured = Captured::default();
     let mut screen = Screen::to(Box::new(captured.clone()), true, false);
     let (stop, stops) = mpsc::channel(2);
@@ -227,4 +231,23 @@ async fn failed_startup_reports_the_cause() {
         }
         assert_eq!(captured.count("stopped"), 1, "its processes are gone");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn startup_does_not_wait_for_a_removed_node() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut plan = fake_plan(dir.path());
+    // The status does not list this number.
+    plan.nodes[0].number = 9;
+    plan.nodes[0].command = shell("exec cat");
+    std::fs::write(plan.nodes[0].dir.join("identity"), "").expect("writes");
+    let captured = Captured::default();
+    let mut screen = Screen::to(Box::new(captured.clone()), true, false);
+    let (_stop, stops) = mpsc::channel(2);
+    let mut nodes = Nodes::start(&plan);
+    let result = nodes.bring_up(&options(None, Duration::from_secs(30)), &mut screen).await;
+    nodes.stop(&mut screen, stops).await;
+    assert!(result.is_ok(), "{result:?}");
+    let checked = captured.events().into_iter().find(|event| event["event"] == "checked").expect("checked");
+    assert_eq!((&checked["wrote"], &checked["read"]), (&json!(2), &json!([3])));
 }
