@@ -44,7 +44,7 @@ pub(crate) struct InitArgs {
     #[arg(long, requires = "hosts", value_parser = clap::value_parser!(u16).range(1..65_535))]
     port: Option<u16>,
     /// Open the Sentinel port, for clients that ask for this master name.
-    #[arg(long, value_name = "NAME", requires = "hosts")]
+    #[arg(long, value_name = "NAME", conflicts_with = "from")]
     sentinel_name: Option<String>,
     /// Use the password in this file, such as that of the Redis that is replaced [default: a random one].
     #[arg(long, value_name = "FILE", requires = "hosts")]
@@ -223,6 +223,14 @@ fn changed_site(
             Site { profile, no_password: args.no_password, names: Vec::new(), settings, ..with_hosts }
         }
     };
+    if let Some(name) = &args.sentinel_name {
+        site.settings.insert("sentinel-names".to_owned(), name.clone());
+        // A site that serves Sentinel clients only with TLS gets no plaintext port.
+        if !["sentinel-bind", "sentinel-tls-port"].iter().any(|port| site.settings.contains_key(*port)) {
+            let mut first = Site::first_settings(site.profile, None, Some(name), has_ipv6);
+            site.settings.extend(first.remove_entry("sentinel-bind"));
+        }
+    }
     // The command that wrote such a site can be repeated.
     if let Some(before) = before.filter(|before| args.port == Some(31414) && before.has_tls_on_hsts_port()) {
         let ports =

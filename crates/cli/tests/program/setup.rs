@@ -73,6 +73,23 @@ fn a_mistake_or_a_repetition_changes_nothing() {
 }
 
 #[test]
+fn the_sentinel_name_can_be_given_later() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, init) = (dir.path(), format!("init --dir {}", dir.path().display()));
+    succeeds(&format!("{init} {HOSTS}"));
+    for (name, more, bind) in [
+        ("first", "", "0.0.0.0:26379"),
+        ("second", " --set sentinel-bind=0.0.0.0:26400", "0.0.0.0:26400"),
+        ("third", "", "0.0.0.0:26400"),
+    ] {
+        assert!(succeeds(&format!("{init} --sentinel-name {name}{more}")).contains("--replace --start"));
+        let settings = &bundle(dir, "192.0.2.201")["settings"];
+        assert_eq!(settings["sentinel-names"], name);
+        assert_eq!(settings["sentinel-bind"], bind);
+    }
+}
+
+#[test]
 fn later_changes_keep_the_secrets_and_the_other_hosts_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let (dir, init) = (dir.path(), format!("init --dir {}", dir.path().display()));
