@@ -350,3 +350,23 @@ fn catching_up_by_a_snapshot_does_not_hold_the_data_twice() {
     assert!(peak < usual + DATA_MIB / 2, "{usual} MiB for a start, {peak} MiB to catch up");
     assert_eq!(cluster.client(node).integer(&["DBSIZE"]), DATA_MIB as i64 + 2);
 }
+
+#[test]
+fn quarantined_data_is_recovered_in_place() {
+    let mut cluster = start_cluster(3, &[]);
+    set(&cluster, 2, "in the snapshot", "1");
+    snapshot_all(&cluster, 2);
+    set(&cluster, 2, "in the log", "2");
+    cluster.stop(2);
+    let (data, file) = (cluster.nodes[2].data.clone(), cluster.dir().join("recovered"));
+    // The next start completes this quarantine.
+    let aside = data.join("aside-1");
+    fs::create_dir(&aside).expect("it is created");
+    fs::write(aside.join("moving"), "for the test").expect("it is written");
+    cluster.start_node(2);
+    run(&cluster, &["recover", path_text(&aside), path_text(&file)]).success();
+    assert!(!aside.join("log").exists());
+    let new = restored(&file);
+    assert_eq!(get(&new, 0, "in the snapshot").as_deref(), Some("1"));
+    assert_eq!(get(&new, 0, "in the log").as_deref(), Some("2"));
+}

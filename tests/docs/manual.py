@@ -247,7 +247,7 @@ def disaster_recovery(reader: Reader, cluster: Cluster):
     c.sh("systemctl stop quorate && rm -r /var/lib/quorate && mv image /var/lib/quorate && systemctl start quorate")
     c.sh("until [ -e /var/lib/quorate/aside-1 ] && quorate health; do sleep 0.2; done")
     reader.run("Quarantined data", c)
-    c.sh("quorate recover copy from-quarantine")
+    c.sh("quorate verify quarantined.backup")
     as_written(reader, cluster)
     reader.site["a"].sh("quorate verify /backup/recovered")
 

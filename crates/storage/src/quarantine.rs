@@ -21,7 +21,7 @@ const DATABASES: [&str; 2] = [SLED_DIR, "ledger"];
 /// Upper bound on `N` in `aside-N`, never reached in practice.
 const QUARANTINES_MAX: u32 = 1000;
 /// The file that holds the reason for the quarantine.
-const REASON: &str = "reason";
+pub(crate) const REASON: &str = "reason";
 /// The name of that file until the move is complete.
 const MOVING: &str = "moving";
 /// The reason of the only quarantines that are ever deleted automatically.

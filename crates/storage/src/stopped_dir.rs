@@ -1,4 +1,4 @@
-//! Read-only access to the data directory of a stopped node, for `quorate recover`.
+//! Read-only access to the data directory of a stopped node, or to a quarantine, for `quorate recover`.
 //!
 //! Invariants: no byte and no name in the directory changes; no node can open it meanwhile. sled writes to every database
 //! that it opens, so its directories are copied first.
@@ -21,6 +21,7 @@ use crate::{
     identity::{IDENTITY_PATH, Identity},
     ledger::Ledger,
     log::{SLED_DIR, inspection::Inspection},
+    quarantine::REASON,
     snapshot::SnapshotReader,
 };
 
@@ -105,7 +106,7 @@ impl StoppedDir {
         let names = self.disk.list("snapshots").map_err(|error| Error::io("list", "snapshots", error))?;
         let mut found = Vec::new();
         for name in names.iter().filter(|name| name.ends_with(".snap")) {
-            match SnapshotReader::open_file(&self.disk.0.join("snapshots").join(name)) {
+            match SnapshotReader::open_file(&self.disk.path(&format!("snapshots/{name}"))) {
                 Ok(reader) => found.push(reader),
                 Err(Error::Corrupt { .. } | Error::Foreign { .. }) => {}
                 Err(error) => return Err(error),
@@ -155,18 +156,37 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
 /// A directory in which every change fails.
 struct ReadOnlyDisk(PathBuf);
 
+impl ReadOnlyDisk {
+    /// Whether this is a quarantine, which holds the file `dir/name` as `dir-name`.
+    fn is_flattened(&self, dir: &str) -> bool {
+        self.0.join(REASON).exists() && !self.0.join(dir).exists()
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        match path.split_once('/') {
+            Some((dir, name)) if self.is_flattened(dir) => self.0.join(format!("{dir}-{name}")),
+            _ => self.0.join(path),
+        }
+    }
+}
+
 fn read_only<T>() -> io::Result<T> {
     Err(io::ErrorKind::ReadOnlyFilesystem.into())
 }
 
 impl Disk for ReadOnlyDisk {
     fn open(&self, path: &str) -> io::Result<Arc<dyn File>> {
-        RealDisk::open_read_only(&self.0.join(path))
+        RealDisk::open_read_only(&self.path(path))
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         // The directory exists, so this creates nothing.
-        RealDisk::new(&self.0)?.list(dir)
+        let disk = RealDisk::new(&self.0)?;
+        if !self.is_flattened(dir) {
+            return disk.list(dir);
+        }
+        let prefix = format!("{dir}-");
+        Ok(disk.list("")?.iter().filter_map(|name| name.strip_prefix(&prefix)).map(str::to_owned).collect())
     }
 
     fn create(&self, _path: &str) -> io::Result<Arc<dyn File>> {
