@@ -416,6 +416,20 @@ tests:
           - { labels: '{alertname="QuorateMemoryHigh",severity="warning",cluster_id="a",node_id="1"}', value: 1 }
           - { labels: '{alertname="QuorateMemoryHigh",severity="critical",cluster_id="a",node_id="1"}', value: 1 }
 
+  - name: a new cache fills
+    interval: 15s
+    input_series:
+      - *a1
+      - { series: 'quorate_all_keys_evictable{job="q",instance="a1"}', values: 1x9 }
+      - { series: 'quorate_evicted_keys_total{job="q",instance="a1"}', values: 0x9 }
+      - { series: 'quorate_memory_limit_bytes{job="q",instance="a1"}', values: 100x9 }
+      - { series: 'quorate_memory_used_bytes{job="q",instance="a1"}', values: 89x9 }
+      - { series: 'quorate_data_bytes{job="q",instance="a1"}', values: 9.5e8x9 }
+      - { series: 'quorate_memory_ceiling_bytes{job="q",instance="a1"}', values: 1e9x9 }
+      - { series: 'quorate_maxmemory_bytes{job="q",instance="a1"}', values: 1e9x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 1m30s, exp_samples: [] }
+
   - name: the data reaches the ceiling of a and the maxmemory of b, and c is a full cache
     interval: 15s
     input_series:

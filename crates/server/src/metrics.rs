@@ -138,6 +138,9 @@ impl Collector for LocalNode {
         w.bytes("data", "Accounted size of the dataset", report.memory_bytes)?;
         w.counter("expired_keys", "Expired keys removed", facts.expired_keys)?;
         w.counter("evicted_keys", "Keys evicted at maxmemory or the memory ceiling", facts.evicted_keys)?;
+        let is_cache = self.node.context().tunables().maxmemory_policy().starts_with("allkeys-");
+        let help = "1 if maxmemory-policy may evict any key, otherwise 0";
+        w.gauge("all_keys_evictable", help, is_cache.into())?;
         if let Some(memory) = self.hooks.allocator.and_then(|allocator| (allocator.stats)()) {
             w.bytes("memory_allocated", "Memory allocated on the heap", memory.allocated_bytes)?;
             w.bytes("memory_resident", "Resident set size (RSS) of the process", memory.resident_bytes)?;

@@ -74,7 +74,11 @@ groups:
           min without (peer) (quorate:link:slowness) and count without (peer) (quorate:link:slowness) >= 2
           unless on (job, cluster_id) min by (job, cluster_id) (quorate:link:slowness) > 1
 
-      # The share of each memory limit that is in use. A cache is meant to fill its limit, and shows that by evicting.
+      # A volatile- policy may find no key to evict, and older nodes do not export their policy.
+      - record: quorate:node:cache
+        expr: quorate_all_keys_evictable == 1 or quorate_evicted_keys_total > 0
+
+      # The share of each memory limit that is in use. A cache is meant to fill its limit.
       # used_memory, which maxmemory limits, is the data plus 1 MiB.
       - record: quorate:node_memory:ratio
         expr: |
@@ -85,10 +89,10 @@ groups:
           max by (job, cluster_id) (
             (
               label_replace(
-                quorate_data_bytes / quorate_memory_ceiling_bytes unless quorate_evicted_keys_total > 0,
+                quorate_data_bytes / quorate_memory_ceiling_bytes unless quorate:node:cache,
                 "limit", "ceiling", "", ""
               )
-              or ((quorate_data_bytes + 2^20) / quorate_maxmemory_bytes and quorate_evicted_keys_total == 0)
+              or ((quorate_data_bytes + 2^20) / quorate_maxmemory_bytes unless quorate:node:cache)
             )
             * on (job, instance) group_left (cluster_id) quorate:node:info
           )
@@ -238,7 +242,7 @@ groups:
 
       - alert: QuorateMemoryHigh
         expr: |
-          (quorate:node_memory:ratio >= 0.8 unless on (job, instance) quorate_evicted_keys_total > 0)
+          (quorate:node_memory:ratio >= 0.8 unless on (job, instance) quorate:node:cache)
           or quorate:node_memory:ratio >= 0.9 or quorate:cluster_data:ratio >= 0.9
         for: 15s
         labels: { severity: warning, finding: memory-high }
@@ -249,7 +253,7 @@ groups:
           runbook_url: file:///usr/share/doc/quorate/runbook.md#memory-high
       - alert: QuorateMemoryHigh
         expr: |
-          (quorate:node_memory:ratio >= 0.9 unless on (job, instance) quorate_evicted_keys_total > 0)
+          (quorate:node_memory:ratio >= 0.9 unless on (job, instance) quorate:node:cache)
           or quorate:node_memory:ratio >= 0.95 or quorate:cluster_data:ratio >= 1
         for: 15s
         labels: { severity: critical, finding: memory-high }
