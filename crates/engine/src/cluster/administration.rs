@@ -193,7 +193,16 @@ impl Cluster {
             Call::SetAddresses { node, addresses } => {
                 self.set_addresses(&members, NodeId(node), addresses).await
             }
-            Call::Transfer { to } => self.transfer(&members, &view, to.map(NodeId)).await,
+            Call::Transfer { to } => {
+                let moved = self.transfer(&members, &view, to.map(NodeId)).await?;
+                match to.filter(|to| !moved.nodes.contains(to)) {
+                    Some(to) => Err(reject(
+                        RefusalKind::Timeout,
+                        format!("leadership transfer to node {to} timed out; {}", moved.message),
+                    )),
+                    None => Ok(moved),
+                }
+            }
             Call::Snapshot { .. } | Call::Drain { .. } => Err(reject(
                 RefusalKind::Internal,
                 "this request must be sent to a specific node, not to the leader",
@@ -387,11 +396,6 @@ impl Cluster {
             ));
         }
         let NodeId(leader) = self.transfer_to(successor).await?;
-        if let Some(NodeId(to)) = to.filter(|to| to.0 != leader) {
-            let detail =
-                format!("leadership transfer to node {to} timed out; node {leader} is now the leader");
-            return Err(reject(RefusalKind::Timeout, detail));
-        }
         Ok(done(format!("node {leader} is now the leader"), vec![leader]))
     }
 
