@@ -131,6 +131,8 @@ impl<B: Backend> Session<B> {
                 return flow;
             }
         }
+        // Only once, or a full node would take a commit for each write that it rejects.
+        let mut may_wait_for_memory = true;
         loop {
             let pauses = self.output.is_full() && !requests.is_empty();
             if requests.is_empty() || pauses || self.pending.is_full() || self.pending.changes_settings() {
@@ -149,7 +151,7 @@ impl<B: Backend> Session<B> {
                 return Flow::Close;
             }
             let Some(request) = requests.pop_front() else { return Flow::Continue };
-            match self.step(request).await {
+            match self.step(request, &mut may_wait_for_memory).await {
                 Step::Taken => {}
                 Step::Retry(request) => {
                     requests.push_front(request);
@@ -163,17 +165,17 @@ impl<B: Backend> Session<B> {
     /// Processes one request: adds it to the pending ones, or replies to it.
     ///
     /// Rare futures are boxed, so that they do not enlarge every connection's task.
-    async fn step(&mut self, request: Request) -> Step {
+    async fn step(&mut self, request: Request, may_wait_for_memory: &mut bool) -> Step {
         if (self.login.awaits_startup() || self.login.is_protected())
             && Box::pin(self.await_start(&request)).await == Flow::Close
         {
             return Step::Close;
         }
         let command = loop {
-            match self.resolve_command(&request) {
+            match self.resolve_command(&request, *may_wait_for_memory) {
                 Ok(Some(command)) => break command,
                 Ok(None) => match Box::pin(self.flush()).await {
-                    Flow::Continue => {}
+                    Flow::Continue => *may_wait_for_memory = false,
                     Flow::More => return Step::Retry(request),
                     Flow::Close => return Step::Close,
                 },
@@ -296,11 +298,17 @@ impl<B: Backend> Session<B> {
     }
 
     /// Returns the request's command, or rejects the request. `None` if earlier writes may free the memory that it needs.
-    fn resolve_command(&mut self, request: &Request) -> Result<Option<&'static Command>, Step> {
+    fn resolve_command(
+        &mut self,
+        request: &Request,
+        may_wait: bool,
+    ) -> Result<Option<&'static Command>, Step> {
         let args: ArgList<'_> = request.args().collect();
         match self.admit(Args::new(&args)) {
             Ok(command) => Ok(Some(command)),
-            Err(Rejection::Error(Error::OutOfMemory)) if self.has_outstanding_writes() => Ok(None),
+            Err(Rejection::Error(Error::OutOfMemory)) if may_wait && self.has_outstanding_writes() => {
+                Ok(None)
+            }
             Err(rejection) => Err(self.reply_to_rejection(Args::new(&args), rejection)),
         }
     }

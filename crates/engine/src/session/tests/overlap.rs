@@ -117,6 +117,16 @@ async fn a_write_that_decides_about_the_next_request_finishes_first() {
     assert!(!client.takes(&["DEL large\nSET k v"]).await, "also within a pipeline");
 }
 
+#[tokio::test]
+async fn rejected_writes_do_not_take_a_commit_each() {
+    let mut client = TestClient::new();
+    client.run("SET k v").await;
+    client.backend().set_admission(Admission::OutOfMemory);
+    let entries = client.backend().entries();
+    let replies = client.run(&"EXPIRE k 100\nSET k v\n".repeat(50)).await;
+    assert_eq!((replies.matches("-OOM").count(), client.backend().entries() - entries), (50, 2));
+}
+
 #[tokio::test(start_paused = true)]
 async fn only_small_reads_join_the_write_behind_them() {
     for (read, joins) in [("STRLEN page", true), ("GET page", false), ("EVAL_RO return 0", false)] {
