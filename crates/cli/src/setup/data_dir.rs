@@ -37,7 +37,7 @@ enum Old {
 enum New {
     Data,
     OutdatedCopy,
-    /// A staged state, or nothing but the setting `restore-from`.
+    /// A staged state, or nothing but a new value of `restore-from`. An old value may remain from an earlier restore.
     Restore,
     Empty,
     Missing,
@@ -112,10 +112,12 @@ pub(super) fn check(
         None if is_gone() => Old::Gone,
         None => Old::Unused,
     };
+    let restores = options.restore_from.is_some()
+        && host.options().is_none_or(|own| own.restore_from != options.restore_from);
     let new = match has_data(&to) {
         true if matches!(old, Old::HasData) && !is_overwritten && is_outdated(&to, from) => New::OutdatedCopy,
         true => New::Data,
-        false if options.restore_from.is_some() || to.join(STAGED_STATE).exists() => New::Restore,
+        false if restores || to.join(STAGED_STATE).exists() => New::Restore,
         false if to.exists() => New::Empty,
         false => New::Missing,
     };
@@ -124,6 +126,16 @@ pub(super) fn check(
     let from = if from == &to { "an unknown directory".to_owned() } else { from.display().to_string() };
     let why = explain(problem, host, is_kept);
     Err(rejected(format!("data-dir would change from {from} to {}, {why}", to.display())))
+}
+
+/// Returns the advice to take the bundle's values of these settings or files.
+pub(super) fn overwrite_advice(names: &[String]) -> String {
+    let warning = if names.iter().any(|name| name.starts_with(DATA_DIR.name)) {
+        ". For data-dir, move the data first, or the node starts without it"
+    } else {
+        ""
+    };
+    format!("To take the bundle's value, add --overwrite NAME{warning}")
 }
 
 /// `peers_serve` returns whether the cluster has a quorum without this node, which can then resync.
@@ -140,7 +152,7 @@ fn decide(
         _ if is_overwritten => return None,
         (_, New::OutdatedCopy, _) => Problem::OutdatedCopy,
         (_, New::Restore | New::Empty | New::Missing, Line::Repaired) => return Some(Problem::InvalidLine),
-        (Old::Unused, ..) | (_, New::Data | New::Restore, _) | (_, New::Empty, Line::Unchanged) => {
+        (Old::Unused, ..) | (_, New::Data | New::Restore, _) | (Old::Gone, New::Empty, Line::Unchanged) => {
             return None;
         }
         (Old::HasData, ..) => Problem::DataLeftBehind,
@@ -154,13 +166,13 @@ fn explain(problem: Problem, host: &Installed, is_kept: bool) -> String {
     let why: &str = match problem {
         Problem::InvalidLine => &format!(
             "because line {} of {} is invalid or a duplicate; correct it, or stop the node and add --overwrite \
-             data-dir to take the bundle's directory",
+             data-dir to take the bundle's directory, even if that has no data",
             Vec::from_iter(host.invalid_lines.keys().map(usize::to_string)).join(", "),
             config.display()
         ),
         _ if is_kept => &format!(
             "because it was edited in {}; correct that line, or stop the node and move its data there. To start \
-             without the data, stop the node and create the directory for its user",
+             without the data, stop the node, rename the old directory, and create the new one for its user",
             config.display()
         ),
         Problem::StillRunning => {
@@ -221,7 +233,8 @@ mod tests {
             ("moved", Old::Gone, New::Data, Replaced, None, false),
             ("copied", Old::HasData, New::Data, Replaced, None, false),
             ("restored", Old::HasData, New::Restore, Replaced, None, false),
-            ("emptied beside a stale copy", Old::HasData, New::Empty, Unchanged, None, false),
+            ("emptied", Old::Gone, New::Empty, Unchanged, None, false),
+            ("edited, or a stale copy", Old::HasData, New::Empty, Unchanged, Some(DataLeftBehind), true),
             ("moved and repaired", Old::Gone, New::Data, Repaired, None, false),
             ("not moved", Old::HasData, New::Empty, Replaced, Some(DataLeftBehind), true),
             ("moved elsewhere", Old::Gone, New::Missing, Replaced, Some(DataNotFound), true),

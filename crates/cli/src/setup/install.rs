@@ -313,7 +313,7 @@ fn report_kept(kept: &[String]) {
     if kept.iter().any(|name| SHARED_FILES.contains(&name.as_str())) {
         output::line(&format!("New hosts would get outdated credentials. Run {UPDATE_DIRECTORY}."));
     } else if !kept.is_empty() {
-        output::line("To take the bundle's value, add --overwrite NAME.");
+        output::line(&format!("{}.", data_dir::overwrite_advice(kept)));
     }
 }
 

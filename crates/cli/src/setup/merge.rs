@@ -89,8 +89,9 @@ impl Merge<'_> {
         }
         Err(rejected(format!(
             "the bundle would undo changes that were made on this host: {}. To keep a setting, pass it to `quorate \
-             init --set`; to keep a file, run {UPDATE_DIRECTORY}. To take the bundle's value, add --overwrite NAME",
-            conflicts.join(", ")
+             init --set`; to keep a file, run {UPDATE_DIRECTORY}. {}",
+            conflicts.join(", "),
+            super::data_dir::overwrite_advice(&conflicts)
         )))
     }
 

@@ -229,11 +229,16 @@ pub(super) fn peer_that_rejects_token(options: &ServeOptions, dir: &Path) -> Opt
     None
 }
 
-/// Returns whether the other nodes that are ready make a majority. One alone may not have noticed a lost quorum yet.
+/// Returns whether the other voters that are ready make a majority. One alone may not have noticed a lost quorum yet.
 pub(super) fn majority_serves(options: &ServeOptions, dir: &Path) -> bool {
     let clients = peer_clients(options, dir).unwrap_or_default();
     let ready = clients.iter().filter(|(_, client)| client.get_text("/readyz").is_ok());
-    ready.map(|(host, _)| host).collect::<BTreeSet<_>>().len() > options.peers.len() / 2
+    let views = Vec::from_iter(ready.filter_map(|(_, client)| client.status().ok()));
+    let ready: BTreeSet<u64> = views.iter().map(|view| view.answered_by).collect();
+    views.first().is_some_and(|view| {
+        let voters = || view.nodes.values().filter(|node| node.voter);
+        voters().filter(|node| ready.contains(&node.id)).count() > voters().count() / 2
+    })
 }
 
 /// Adds this host to its cluster, unless it has data. If that fails, the node reports why it cannot join.

@@ -490,7 +490,21 @@ fn a_stopped_node_leaves_its_data_behind_on_purpose() {
     }
     // The host's own directory was emptied, and the bundle's holds a stale copy.
     site.write("etc/quorate.toml", &site.read("etc/quorate.toml").replace("/data\"", "/empty\""));
-    assert!(site.install("").contains("own values of: data-dir."));
+    site.rejects_install("", "rename the old directory");
+    std::fs::rename(site.path("data"), site.path("stale")).unwrap();
+    assert!(site.install("").contains("For data-dir, move the data first"));
+}
+
+#[test]
+fn an_old_restore_from_does_not_excuse_a_forgotten_move() {
+    let site = Site::of_one_host("");
+    let (node, backup) = (site.serve(), site.path("backup").display().to_string());
+    assert_eq!(Outcome::of(&mut site.command(&format!("backup {backup}"))).code, 0);
+    drop(node);
+    site.init(&format!("--set restore-from={backup}"));
+    site.install("--replace");
+    site.init(&format!("--set data-dir={}", site.path("empty").display()));
+    site.rejects_install("--replace", "does not hold this node's data");
 }
 
 #[test]
