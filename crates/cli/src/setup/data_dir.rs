@@ -1,7 +1,7 @@
 //! The check that an installation does not leave the node's data behind. If all nodes did that, they would form a new,
 //! empty cluster.
 //!
-//! Invariant: a stopped node always passes with `--overwrite data-dir`.
+//! Invariant: a stopped node passes with `--overwrite data-dir`, unless the new volume is not mounted.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -75,7 +75,6 @@ pub(super) fn check(
     let working_dir = Path::new(if is_packaged { STATE_DIRECTORY } else { "" });
     let to = working_dir.join(&options.data_dir);
     if !to.exists()
-        && !is_overwritten
         && let Some(volume) = mounts::missing_volume(&to)
     {
         return Err(rejected(format!(
@@ -165,8 +164,7 @@ fn explain(problem: Problem, host: &Installed, is_kept: bool) -> String {
     let config = host.dir.join(CONFIG);
     let why: &str = match problem {
         Problem::InvalidLine => &format!(
-            "because line {} of {} is invalid or a duplicate; correct it, or stop the node and add --overwrite \
-             data-dir to take the bundle's directory, even if that has no data",
+            "because line {} of {} is invalid or a duplicate; correct it, and run this command again",
             Vec::from_iter(host.invalid_lines.keys().map(usize::to_string)).join(", "),
             config.display()
         ),
