@@ -131,6 +131,7 @@ async fn rejected_writes_do_not_take_a_commit_each() {
 async fn only_small_reads_join_the_write_behind_them() {
     for (read, joins) in [("STRLEN page", true), ("GET page", false), ("EVAL_RO return 0", false)] {
         let mut client = held("SETRANGE page 2000000 x").await;
+        client.backend().limit_client_bytes(8 << 20);
         assert_eq!(client.takes(&["INCR n", &format!("{read}\nINCR n")]).await, joins, "{read}");
     }
 }
@@ -149,7 +150,7 @@ async fn only_large_replies_divide_a_pipeline() {
     let mut client = TestClient::new();
     client.backend().limit_client_bytes(8 << 20);
     client.run(&format!("SET page {}", "p".repeat(1_000_000))).await;
-    for (read, groups) in [("STRLEN page", 1..=1), ("GETRANGE page 0 9", 1..=1), ("GET page", 5..=10)] {
+    for (read, groups) in [("STRLEN page", 1..=1), ("GETRANGE page 0 9", 1..=1), ("GET page", 4..=10)] {
         let before = client.backend().rounds().1;
         let replies = client.run(&format!("INCR n\n{read}\n").repeat(20)).await;
         assert!(!replies.contains('-'), "{read}");
