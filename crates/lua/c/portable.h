@@ -4,6 +4,7 @@
 */
 
 #include <ctype.h>
+#include <math.h>
 #include <stdint.h>
 
 /* Lua uses BUFSIZ. The size decides how many intermediate strings are charged. */
@@ -26,6 +27,14 @@ static inline double portableresult (double result, double a, double b) {
   if (__builtin_expect(result != result, 0) && a == a && b == b) return -__builtin_nan("");
 #endif
   return result;
+}
+
+/* The `^' of V1. On x86-64, an odd power of a negative NaN is positive. */
+static inline double librarypow (double a, double b) {
+#if !defined(__x86_64__)
+  if (a != a && fabs(fmod(b, 2)) == 1) return fabs(a);
+#endif
+  return pow(a, b);
 }
 
 

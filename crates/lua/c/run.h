@@ -73,7 +73,7 @@ typedef struct Run {
 #define noteindexchange(L,t,i,value)	notechange(L, t, (&(TValue){{.n = cast_num(i)}, LUA_TNUMBER}), value)
 
 /* In addition to portable.h, V2 computes powers in portable code, and has only one NaN. */
-#define portablepow(L,a,b)	(isv2(L) ? G(L)->run.power(a, b) : pow(a, b))
+#define portablepow(L,a,b)	(isv2(L) ? G(L)->run.power(a, b) : librarypow(a, b))
 #define portablenan(L,n)	(isv2(L) && (n) != (n) ? -__builtin_nan("") : (n))
 
 void luaR_abort (lua_State *L, int reason);
