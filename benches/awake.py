@@ -1,7 +1,7 @@
 """Keeps the CPUs from going idle during a measurement.
 
 On a shared host, a virtual CPU that halts can wait for milliseconds before it runs again, which hides small effects.
-A busy loop of the scheduling class SCHED_IDLE prevents the halt, and yields to any other thread at once.
+A busy loop of the scheduling class SCHED_IDLE prevents the halt, and yields to any other thread.
 """
 
 import contextlib
@@ -14,7 +14,9 @@ def spin(cpu: int, parent: int) -> None:
     os.sched_setaffinity(0, {cpu})
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     while os.getppid() == parent:
-        pass
+        # The class counts only within the session's autogroup. A kernel thread that completes an fsync is outside it,
+        # and would wait for the next timer tick.
+        os.sched_yield()
 
 
 @contextlib.contextmanager
