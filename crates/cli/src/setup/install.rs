@@ -166,7 +166,10 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     }
     report_kept(&merged.kept);
     let needs_no_restart = is_running && !changes.is_empty() && !has_changed(CONFIG);
-    let has_new_sandbox = !needs_no_restart && prepare_host(&dir, &changes, &options, account.as_ref())?;
+    let (has_new_sandbox, failed_check) = match needs_no_restart {
+        true => (false, None),
+        false => prepare_host(&host, &changes, &options, account.as_ref())?,
+    };
     write(&replaced)?;
     output::line(&match changes.is_empty() {
         true if has_new_sandbox => format!("This bundle is already installed in {}.", dir.display()),
@@ -185,6 +188,9 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
         if !added.is_empty() {
             output::line(&format!("Took these missing settings from the bundle: {}.", added.join(", ")));
         }
+    }
+    if let Some(failure) = failed_check {
+        return Err(failure);
     }
     if needs_no_restart {
         service::load_credentials(is_packaged, has_changed(SECRET) || has_changed(ADMIN_TOKEN));
@@ -218,14 +224,15 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     }
 }
 
-/// Checks the host. Only if it passes, it gets the node's directories and the unit's drop-in. Returns whether the
-/// drop-in has changed.
+/// Checks the host. If the files may be installed, it gets the node's directories and the unit's drop-in. Returns
+/// whether the drop-in has changed, and the failure to report after the installation.
 fn prepare_host(
-    dir: &Path,
+    host: &Installed,
     changes: &[Change<'_>],
     options: &ServeOptions,
     account: Option<&Account>,
-) -> Result<bool, Failure> {
+) -> Result<(bool, Option<Failure>), Failure> {
+    let dir = &host.dir;
     let (owner, group) = account.map(|account| (account.uid, account.groups[0])).unzip();
     let has_unit =
         dir.join(CONFIG) == Path::new(PACKAGED_CONFIG) && Path::new("/etc/systemd/system").is_dir();
@@ -244,7 +251,7 @@ fn prepare_host(
         }
     }
     let changed = Vec::from_iter(changes.iter().map(|change| (change.name, change.new)));
-    preflight::check_host(dir, &changed, options, account)?;
+    let failed_check = preflight::check_host(host, &changed, options, account, has_unit)?;
     let has_changed = sandbox.as_ref().map_or(Ok(false), Sandbox::install)?;
     created.keep();
     if has_changed {
@@ -260,7 +267,7 @@ fn prepare_host(
     if has_unit {
         service::warn_if_archive_is_required(options);
     }
-    Ok(has_changed)
+    Ok((has_changed, failed_check))
 }
 
 /// Returns the files that the host will have. Those of another cluster, or without a bundle, are all replaced.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::ToSocketAddrs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -29,6 +29,10 @@ const UNIT: &str = "quorate";
 const HSTS_UNIT: &str = "/etc/systemd/system/asperaredisd.service";
 const HSTS_UNIT_KEPT: &str = "/etc/systemd/system/asperaredisd.service.ibm";
 const HSTS_DROP_IN: &str = "/etc/systemd/system/quorate.service.d/hsts.conf";
+const DROP_INS: &str = "/etc/systemd/system/quorate.service.d";
+/// Prefixes of common unit settings that give the service nothing which the host check lacks.
+const NEUTRAL_SETTINGS: [&str; 8] =
+    ["CPU", "Limit", "Memory", "Protect", "ReadWritePaths", "Restart", "Standard", "Timeout"];
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -43,6 +47,25 @@ pub(super) fn has_the_name_of_hsts_redis() -> bool {
 
 pub(super) fn is_enabled() -> bool {
     show(UNIT, "UnitFileState") == "enabled"
+}
+
+/// Returns whether the operator's own unit or drop-ins may give the service something that the host check lacks.
+pub(super) fn is_customized() -> bool {
+    let loaded = show(UNIT, "FragmentPath,DropInPaths");
+    // systemd does not run while an image is built.
+    let on_disk = fs::read_dir(DROP_INS).into_iter().flatten().flatten().map(|entry| entry.path());
+    let on_disk = on_disk.filter(|path| path.extension().is_some_and(|extension| extension == "conf"));
+    let ours = ["lib/systemd/system/quorate.service", sandbox::DROP_IN, HSTS_DROP_IN];
+    let files = loaded.split_whitespace().map(PathBuf::from).chain(on_disk);
+    files
+        .filter(|path| !ours.iter().any(|own| path.ends_with(own)))
+        .any(|path| !is_neutral(&String::from_utf8_lossy(&fs::read(path).unwrap_or_default())))
+}
+
+fn is_neutral(unit: &str) -> bool {
+    let mut settings =
+        unit.lines().map(str::trim).filter(|line| line.contains('=') && !line.starts_with(['#', ';']));
+    settings.all(|line| NEUTRAL_SETTINGS.iter().any(|prefix| line.starts_with(prefix)))
 }
 
 fn has_hsts_alias() -> bool {
@@ -297,4 +320,18 @@ fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
         return Ok(());
     }
     Err(anyhow!("`{line}` has failed: {}", String::from_utf8_lossy(&output.stderr).trim()).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_unit_settings_are_neutral() {
+        let neutral = "[Service]\n# User=redis\n\n  ReadWritePaths=/mnt\nLimitNOFILE=100000\n";
+        assert!(is_neutral(neutral));
+        for line in ["Environment=A=b", "LoadCredential=a:/b", "BindPaths=/a:/b", "AddedLater=yes"] {
+            assert!(!is_neutral(&format!("{neutral}{line}")), "{line}");
+        }
+    }
 }

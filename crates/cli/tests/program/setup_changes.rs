@@ -420,6 +420,19 @@ fn an_installation_that_fails_the_host_check_changes_nothing() {
 }
 
 #[test]
+fn a_finding_that_the_host_already_has_does_not_hold_back_a_change() {
+    let (site, taken) = (Site::installed(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let install = site.install_line(&site.own_bundle(), "--replace");
+    site.configure(&format!("users-file = \"{}\"\n", site.path("only-in-the-service").display()));
+    site.init("--renew --set read-mode=lease");
+    run_quorate(&install).expect(1, "the files are installed");
+    assert!(site.read("etc/quorate.toml").contains("read-mode = \"lease\""));
+
+    site.init(&format!("--set probe-bind={}", taken.local_addr().unwrap()));
+    changes_nothing(site.root.path(), &install, 1, "nothing was changed");
+}
+
+#[test]
 fn a_new_data_dir_needs_the_data() {
     let site = Site::of_one_host("");
     let move_to = |name: &str| site.init(&format!("--set data-dir={}", site.path(name).display()));
