@@ -95,7 +95,10 @@ pub(super) fn check(
         _ => Line::Replaced,
     };
     let known = Vec::from_iter([mistyped, configured, recorded].into_iter().flatten());
-    let in_use = known.iter().find(|dir| has_data(dir) || lock_holder(dir).is_some());
+    // Without `-T`, `mv` puts a directory into a target that exists.
+    let others = known.iter().filter(|dir| !is_same(dir, &to));
+    let nested = Vec::from_iter(others.filter_map(|dir| dir.file_name()).map(|name| to.join(name)));
+    let in_use = known.iter().chain(&nested).find(|dir| has_data(dir) || lock_holder(dir).is_some());
     if in_use.is_some_and(|dir| is_same(dir, &to)) {
         return Ok(());
     }

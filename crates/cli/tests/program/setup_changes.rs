@@ -459,6 +459,19 @@ fn a_new_data_dir_needs_the_data() {
 }
 
 #[test]
+fn data_below_the_new_data_dir_is_not_left_behind() {
+    let site = Site::of_one_host("");
+    drop(site.serve());
+    fs::create_dir(site.path("fast")).unwrap();
+    fs::rename(site.path("data"), site.path("fast/data")).unwrap();
+    let config = site.read("etc/quorate.toml");
+    site.write("etc/quorate.toml", &config.replace("/data\"", "/fast\""));
+    site.rejects_install("--replace", &format!("from {} to", site.path("fast/data").display()));
+    site.write("etc/quorate.toml", &config.replace("/data\"", "/fast/data\""));
+    site.install("--replace");
+}
+
+#[test]
 fn a_mistyped_data_dir_is_not_taken_for_a_move() {
     let site = Site::of_one_host("");
     let (config, node) = (site.read("etc/quorate.toml"), site.serve());
