@@ -37,7 +37,7 @@ enum Old {
 enum New {
     Data,
     OutdatedCopy,
-    /// A staged state, or nothing but a new value of `restore-from`. An old value may remain from an earlier restore.
+    /// A staged state, or nothing but a new `restore-` setting. An old one may remain from an earlier restore.
     Restore,
     Empty,
     Missing,
@@ -115,7 +115,11 @@ pub(super) fn check(
         None => Old::Unused,
     };
     let restores = options.restore_from.is_some()
-        && host.options().is_none_or(|own| own.restore_from != options.restore_from);
+        && host.options().is_none_or(|own| {
+            own.restore_from != options.restore_from
+                || options.restore_to.is_some() && own.restore_to != options.restore_to
+                || options.restore_cluster.is_some() && own.restore_cluster != options.restore_cluster
+        });
     let new = match has_data(&to) {
         true if matches!(old, Old::HasData) && !is_overwritten && is_outdated(&to, from) => New::OutdatedCopy,
         true => New::Data,

@@ -531,6 +531,8 @@ fn an_old_restore_from_does_not_excuse_a_forgotten_move() {
     site.install("--replace");
     site.init(&format!("--set data-dir={}", site.path("empty").display()));
     site.rejects_install("--replace", "does not hold this node's data");
+    site.init("--set restore-to=latest");
+    site.install("--replace");
 }
 
 #[test]
