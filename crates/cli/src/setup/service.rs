@@ -258,10 +258,15 @@ pub(super) fn majority_serves(options: &ServeOptions, dir: &Path) -> bool {
     let ready = clients.iter().filter(|(_, client)| client.get_text("/readyz").is_ok());
     let views = Vec::from_iter(ready.filter_map(|(_, client)| client.status().ok()));
     let ready: BTreeSet<u64> = views.iter().map(|view| view.answered_by).collect();
-    views.first().is_some_and(|view| {
-        let voters = || view.nodes.values().filter(|node| node.voter);
-        voters().filter(|node| ready.contains(&node.id)).count() > voters().count() / 2
-    })
+    views
+        .first()
+        .is_some_and(|view| is_majority(&ready, view.nodes.values().map(|node| (node.id, node.voter))))
+}
+
+/// `members` has each member's id, and whether it is a voter.
+fn is_majority(ready: &BTreeSet<u64>, members: impl Iterator<Item = (u64, bool)>) -> bool {
+    let voters: BTreeSet<u64> = members.filter_map(|(id, is_voter)| is_voter.then_some(id)).collect();
+    voters.intersection(ready).count() > voters.len() / 2
 }
 
 /// Adds this host to its cluster, unless it has data. If that fails, the node reports why it cannot join.
@@ -325,6 +330,22 @@ fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn learners_count_neither_for_nor_against_a_majority() {
+        // Of five members, those with the lowest ids are voters.
+        for (voters, ready, expected) in [
+            (1, vec![2, 3, 4, 5], false),
+            (3, vec![2, 4, 5], false),
+            (3, vec![2, 3], true),
+            (4, vec![2, 3, 5], false),
+            (5, vec![2, 3, 9], false),
+            (5, vec![2, 3, 4], true),
+        ] {
+            let (ready, members) = (BTreeSet::from_iter(ready), (1..=5).map(|id| (id, id <= voters)));
+            assert_eq!(is_majority(&ready, members), expected, "{voters} voters, ready: {ready:?}");
+        }
+    }
 
     #[test]
     fn only_known_unit_settings_are_neutral() {
