@@ -216,3 +216,21 @@ async fn replies_that_a_paused_connection_has_not_collected_count_against_it() {
     assert!(other_account.enforce(backend.context()), "the other client was evicted in its place");
     assert!(paused.session.client().memory_bytes() > 8_000_000);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_outstanding_writes_of_an_evicted_client_run_without_replies() {
+    let mut evicted = held("SETRANGE page 1000000 x").await;
+    let backend = evicted.backend();
+    let mut account = ClientAccount::open(evicted.session.client_handle(), 1);
+    assert!(evicted.takes(&["GETEX page EX 100", "INCR n"]).await);
+    account.record(BufferUsage { held_bytes: 64 << 20, used_bytes: 64 << 20, ..BufferUsage::default() });
+    backend.limit_client_bytes(4 << 20);
+    assert!(!account.enforce(backend.context()));
+    account.record(BufferUsage::default());
+
+    backend.release();
+    assert!(evicted.session.client().memory_bytes() < 1_000_000, "the page is kept as a reply");
+    assert_eq!(evicted.run("").await, "");
+    assert!(evicted.closed, "the outcome of its writes is unknown to the client");
+    assert_eq!(TestClient::to(&backend).run("GET n").await, "$1|1|");
+}
