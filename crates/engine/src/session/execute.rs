@@ -131,7 +131,7 @@ impl<B: Backend> Session<B> {
                 return flow;
             }
         }
-        // Only once, or a full node would take a commit for each write that it rejects.
+        // Once per group, or a full node would take a commit for each write that it rejects.
         let mut may_wait_for_memory = true;
         loop {
             let pauses = self.output.is_full() && !requests.is_empty();
@@ -146,6 +146,7 @@ impl<B: Backend> Session<B> {
                 if self.output.is_full() && !requests.is_empty() {
                     return Flow::More;
                 }
+                may_wait_for_memory = true;
             }
             if self.client.is_revoked() {
                 return Flow::Close;
@@ -223,6 +224,7 @@ impl<B: Backend> Session<B> {
             self.queue(command, &request, silent);
             return Step::Taken;
         }
+        *may_wait_for_memory = *may_wait_for_memory || self.renews_memory_wait(route);
         // Copy the request, so that a blocked client does not pin the input buffer.
         let request = if blocks {
             let copy = Request::from_args(request.args());
@@ -310,6 +312,19 @@ impl<B: Backend> Session<B> {
                 Ok(None)
             }
             Err(rejection) => Err(self.reply_to_rejection(Args::new(&args), rejection)),
+        }
+    }
+
+    /// Returns whether a write behind this command must get the memory that the writes before it free. That can take a
+    /// commit, so it holds only for compatibility: version 0.5.0 commits at these commands.
+    fn renews_memory_wait(&self, route: Route) -> bool {
+        match route {
+            Route::Session(SessionCommand::Exec) => {
+                self.login.is_restricted()
+                    || self.multi.has(|queued| matches!(queued.route, Route::Session(_)))
+            }
+            Route::Session(kind) => !matches!(kind, SessionCommand::Immediate(_)),
+            _ => false,
         }
     }
 

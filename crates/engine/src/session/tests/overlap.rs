@@ -8,7 +8,7 @@ use quorate_resp::Request;
 
 use super::TestClient;
 use crate::requests::group::Failure;
-use crate::session::{Admission, Backend, BufferUsage, ClientAccount, Flow};
+use crate::session::{Admission, Backend, BufferUsage, ClientAccount, Flow, GROUP_REQUESTS_MAX};
 
 impl TestClient {
     /// Passes each input to the session, with more to come. Returns false if the session waits instead of taking it.
@@ -125,6 +125,27 @@ async fn rejected_writes_do_not_take_a_commit_each() {
     let entries = client.backend().entries();
     let replies = client.run(&"EXPIRE k 100\nSET k v\n".repeat(50)).await;
     assert_eq!((replies.matches("-OOM").count(), client.backend().entries() - entries), (50, 2));
+}
+
+#[tokio::test]
+async fn a_pipeline_waits_for_memory_again_after_a_session_command_or_a_full_group() {
+    let full_group = "EXPIRE k 100\n".repeat(GROUP_REQUESTS_MAX);
+    for (rule, between, expected) in [
+        ("+@all", "PING\n", 2),
+        ("+@all", "MULTI\nEXPIRE k 100\nEXEC\n", 2),
+        ("-shutdown", "MULTI\nEXPIRE k 100\nEXEC\n", 3),
+        ("+@all", "MULTI\nPING\nEXEC\n", 3),
+        ("+@all", "MEMORY PURGE\n", 3),
+        ("+@all", full_group.as_str(), 4),
+    ] {
+        let mut client = TestClient::new();
+        client.run(&format!("SET k v\nACL SETUSER default {rule}")).await;
+        client.backend().set_admission(Admission::OutOfMemory);
+        let before = client.backend().rounds().1;
+        // A `SET` that waits ends a group.
+        client.run(&format!("EXPIRE k 100\nSET k v\nEXPIRE k 100\n{between}SET k v\nEXPIRE k 100")).await;
+        assert_eq!(client.backend().rounds().1 - before, expected, "{rule}: {between:.30}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
