@@ -170,13 +170,20 @@ def hsts_dependents(host: Host) -> None:
         host.sh(f"{INSTALL} {more}; until systemctl is-active app && systemctl is-active worker; do sleep 0.1; done")
 
 
+def own_groups(host: Host) -> None:
+    deploy(host, {})
+    host.write("/etc/cluster.conf", "maxmemory 77000000\n", 0o640)
+    host.write(OVERRIDE, "[Service]\nSupplementaryGroups=backup\n")
+    host.sh("chgrp backup /etc/cluster.conf; quorate init --set cluster-settings-file=/etc/cluster.conf")
+    host.sh(f"{INSTALL}; until redis-cli CONFIG GET maxmemory | grep -x 77000000; do sleep 0.1; done")
+
+
 def own_drop_ins(host: Host) -> None:
-    """Only the service can read the file: in a first installation, and in two changes."""
+    """Only the service can read the file: in a first installation, and in a change."""
     host.sh("quorate init a.example --no-password --set segment-bytes=1mb")
     for limit, path, line in (
         (77000000, "/srv/bound.conf", "BindReadOnlyPaths=/etc/cluster.conf:/srv/bound.conf"),
         (78000000, "/srv/missing.conf", "Environment=QUORATE_CLUSTER_SETTINGS_FILE=/etc/cluster.conf"),
-        (79000000, "/etc/cluster.conf", ""),
     ):
         host.write("/etc/cluster.conf", f"maxmemory {limit}\n", 0o640)
         host.write(OVERRIDE, f"[Service]\nSupplementaryGroups=backup\n{line}\n")
@@ -227,6 +234,7 @@ TESTS = {
         hsts_alias,
         mistyped_data_dir,
         hsts_dependents,
+        own_groups,
         own_drop_ins,
         own_paths,
         log_colours,

@@ -14,7 +14,6 @@ use quorate_server::doctor::{self, Report, Status};
 use quorate_settings::printable;
 use serde_json::json;
 
-use crate::account::Account;
 use crate::endpoint::{AdminArgs, Fallback};
 use crate::exit::Failure;
 use crate::http::AdminClient;
@@ -113,7 +112,7 @@ fn check_host(config: &Path, user: Option<&str>) -> Result<Report, Failure> {
     // Root can read files that the service cannot.
     let is_packaged = || rustix::process::geteuid().is_root() && config == Path::new(PACKAGED_CONFIG);
     let account = match user {
-        Some(user) => Some(Account::find(user)?),
+        Some(user) => Some(service_user::named(user)?),
         None if is_packaged() => {
             service_user::find(LocalNode::load(config).as_ref().map(|node| node.options.data_dir.as_path()))
         }

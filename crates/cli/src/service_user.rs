@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::account::{Account, SERVICE_USER};
+use crate::exit::Failure;
 
 /// What systemd knows about the service.
 #[derive(Debug, PartialEq, Eq)]
@@ -25,6 +26,12 @@ pub(crate) fn find(data_dir: Option<&Path>) -> Option<Account> {
     }
     let known = data_dir.and_then(|dir| of_running_node(dir).or_else(|| owner(dir, unit.is_some())));
     known.or_else(|| unit.map_or_else(|| Account::find(SERVICE_USER).ok(), |unit| unit.account()))
+}
+
+/// Looks a user up. The user of the systemd unit also has the unit's groups.
+pub(crate) fn named(user: &str) -> Result<Account, Failure> {
+    let of_unit = Unit::load().filter(|unit| unit.user == user).and_then(|unit| unit.account());
+    of_unit.map_or_else(|| Account::find(user), Ok)
 }
 
 impl Unit {

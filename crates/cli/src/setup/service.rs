@@ -31,8 +31,18 @@ const HSTS_UNIT_KEPT: &str = "/etc/systemd/system/asperaredisd.service.ibm";
 const HSTS_DROP_IN: &str = "/etc/systemd/system/quorate.service.d/hsts.conf";
 const DROP_INS: &str = "/etc/systemd/system/quorate.service.d";
 /// Prefixes of common unit settings that give the service nothing which the host check lacks.
-const NEUTRAL_SETTINGS: [&str; 8] =
-    ["CPU", "Limit", "Memory", "Protect", "ReadWritePaths", "Restart", "Standard", "Timeout"];
+const NEUTRAL_SETTINGS: [&str; 10] = [
+    "After",
+    "Before",
+    "CPU",
+    "Limit",
+    "Memory",
+    "Protect",
+    "ReadWritePaths",
+    "Restart",
+    "Standard",
+    "Timeout",
+];
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -349,7 +359,8 @@ mod tests {
 
     #[test]
     fn only_known_unit_settings_are_neutral() {
-        let neutral = "[Service]\n# User=redis\n\n  ReadWritePaths=/mnt\nLimitNOFILE=100000\n";
+        let neutral =
+            "[Unit]\nAfter=a\n[Service]\n# User=redis\n\n  ReadWritePaths=/mnt\nLimitNOFILE=100000\n";
         assert!(is_neutral(neutral));
         for line in ["Environment=A=b", "LoadCredential=a:/b", "BindPaths=/a:/b", "AddedLater=yes"] {
             assert!(!is_neutral(&format!("{neutral}{line}")), "{line}");
