@@ -319,6 +319,8 @@ impl<B: Backend> Session<B> {
     /// commit, so it holds only for compatibility: version 0.5.0 commits at these commands.
     fn renews_memory_wait(&self, route: Route) -> bool {
         match route {
+            // Those writes have already completed.
+            _ if self.must_wait(route) => false,
             Route::Session(SessionCommand::Exec) => {
                 self.login.is_restricted()
                     || self.multi.has(|queued| matches!(queued.route, Route::Session(_)))

@@ -137,6 +137,7 @@ async fn a_pipeline_waits_for_memory_again_after_a_session_command_or_a_full_gro
         ("+@all", "MULTI\nPING\nEXEC\n", 3),
         ("+@all", "MEMORY PURGE\n", 3),
         ("+@all", full_group.as_str(), 4),
+        ("+@all", "TIME\nEXPIRE k 100\n", 3),
     ] {
         let mut client = TestClient::new();
         client.run(&format!("SET k v\nACL SETUSER default {rule}")).await;
