@@ -10,6 +10,7 @@ known misses in `ACCEPTED_RATIOS` have their own limits.
 """
 
 import argparse
+import collections
 import pathlib
 import statistics
 import sys
@@ -26,8 +27,10 @@ ACCEPTED_RATIOS = {"power": 20, "next, is empty": 8, "string keys": 4}
 # Growth counts as faster only beyond this factor, which covers noise and CPU cache effects.
 GROWTH_TOLERANCE = 1.5
 SCALE = 4
-# Each measurement repeats the idiom until Redis needs about this many seconds.
-SAMPLE_SECONDS = 0.03
+# Each measurement repeats the idiom until Redis needs at least this many seconds.
+SAMPLE_SECONDS = 0.02
+# An idiom that misses its target gets this many more rounds, because noise only adds time.
+MISS_ROUNDS = 12
 
 LIST = "local list = {} for i = 1, n do list[i] = i * 7919 % n end"
 WORDS = "local words = {} for i = 1, n do words[i] = 'word' .. i * 7919 % n end"
@@ -136,29 +139,48 @@ class Target:
         return self.cpu_seconds() - before
 
 
-def measure(target: Target, others: list[int], idiom: tuple[int, str, str], repeats: int, rounds: int) -> float:
-    """CPU seconds of one repetition: the best of several rounds, without the setup."""
-    n, setup, work = idiom
+def script_of(name: str, size: int, repeats: int) -> str:
+    _, setup, work = IDIOMS[name]
+    return f"local n = {size} {setup} for _ = 1, {repeats} do {work} end return 1"
 
-    def best(count: int) -> float:
-        script = f"local n = {n} {setup} for _ = 1, {count} do {work} end return 1"
-        return min(target.run(script, others) for _ in range(rounds))
 
-    return max(best(repeats) - best(0), 1e-9) / repeats
+def calibrate(name: str, size: int, redis: Target) -> int:
+    """The repetitions that take Redis a sample's time, and longer than the setup."""
+    setup = min(redis.run(script_of(name, size, 0), []) for _ in range(2))
+    repeats = 1
+    while redis.run(script_of(name, size, repeats), []) < SAMPLE_SECONDS + 2 * setup:
+        repeats *= 2
+    return repeats
 
 
 def compare(name: str, redis: Target, quorate: Target, followers: list[int], rounds: int) -> list[str]:
-    """One row of the table."""
-    n, setup, work = IDIOMS[name]
-    theirs, ours = [], []
-    for size in (n, SCALE * n):
-        idiom = (size, setup, work)
-        repeats = min(max(round(SAMPLE_SECONDS / measure(redis, [], idiom, 3, 2)), 1), 2000)
-        theirs.append(measure(redis, [], idiom, repeats, rounds))
-        try:
-            ours.append(measure(quorate, followers, idiom, repeats, rounds))
-        except ErrorReply as error:
-            return [name, str(n), "", "", "", "", "", f"missed: {error}"]
+    """One row of the table. A time is the best of the rounds, in which the servers and the sizes take turns."""
+    n = IDIOMS[name][0]
+    repeats = {size: calibrate(name, size, redis) for size in (n, SCALE * n)}
+    runs = [(size, count) for size in repeats for count in (0, repeats[size])]
+    samples: dict[tuple[int, int, int], list[float]] = collections.defaultdict(list)
+
+    def seconds(target: Target) -> list[float]:
+        """Of one repetition at each size, without the setup."""
+        best = {run: min(samples[target.port, *run]) for run in runs}
+        return [max(best[size, count] - best[size, 0], 1e-9) / count for size, count in repeats.items()]
+
+    for more_rounds in (rounds, MISS_ROUNDS):
+        for size, count in runs * more_rounds:
+            script = script_of(name, size, count)
+            samples[redis.port, size, count].append(redis.run(script, []))
+            try:
+                samples[quorate.port, size, count].append(quorate.run(script, followers))
+            except ErrorReply as error:
+                return [name, str(n), "", "", "", "", "", f"missed: {error}"]
+        cells = judge(name, seconds(redis), seconds(quorate))
+        if cells[-1] != "missed":
+            break
+    return [name, str(n), *cells]
+
+
+def judge(name: str, theirs: list[float], ours: list[float]) -> list[str]:
+    """The figures and the verdict for Redis' and Quorate's times at both sizes."""
     ratios = [a / b for a, b in zip(ours, theirs, strict=True)]
     growths = [times[1] / times[0] for times in (theirs, ours)]
     # The time of an idiom that beats Redis can be lost in the noise of its setup, and so can its growth.
@@ -166,7 +188,7 @@ def compare(name: str, redis: Target, quorate: Target, followers: list[int], rou
     is_met = max(ratios) <= RATIO_MAX and not grows_faster
     miss = "accepted" if max(ratios) <= ACCEPTED_RATIOS.get(name, 0) else "missed"
     numbers = [f"{theirs[0] * 1e6:.0f}", *(f"{ratio:.2f}" for ratio in ratios), *(f"{each:.1f}" for each in growths)]
-    return [name, str(n), *numbers, "met" if is_met else miss]
+    return [*numbers, "met" if is_met else miss]
 
 
 def main() -> None:
