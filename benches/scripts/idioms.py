@@ -29,7 +29,7 @@ GROWTH_TOLERANCE = 1.5
 SCALE = 4
 # Each measurement repeats the idiom until Redis needs at least this many seconds.
 SAMPLE_SECONDS = 0.02
-# An idiom that misses its target gets this many more rounds, because noise only adds time.
+# An idiom that misses its target gets this many more rounds, which average out changes of the CPU's speed.
 MISS_ROUNDS = 12
 
 LIST = "local list = {} for i = 1, n do list[i] = i * 7919 % n end"
@@ -154,7 +154,7 @@ def calibrate(name: str, size: int, redis: Target) -> int:
 
 
 def compare(name: str, redis: Target, quorate: Target, followers: list[int], rounds: int) -> list[str]:
-    """One row of the table. A time is the best of the rounds, in which the servers and the sizes take turns."""
+    """One row of the table. A time is the mean of the rounds, in which the servers and the sizes take turns."""
     n = IDIOMS[name][0]
     repeats = {size: calibrate(name, size, redis) for size in (n, SCALE * n)}
     runs = [(size, count) for size in repeats for count in (0, repeats[size])]
@@ -162,8 +162,8 @@ def compare(name: str, redis: Target, quorate: Target, followers: list[int], rou
 
     def seconds(target: Target) -> list[float]:
         """Of one repetition at each size, without the setup."""
-        best = {run: min(samples[target.port, *run]) for run in runs}
-        return [max(best[size, count] - best[size, 0], 1e-9) / count for size, count in repeats.items()]
+        mean = {run: statistics.fmean(samples[target.port, *run]) for run in runs}
+        return [max(mean[size, count] - mean[size, 0], 1e-9) / count for size, count in repeats.items()]
 
     for more_rounds in (rounds, MISS_ROUNDS):
         for size, count in runs * more_rounds:
