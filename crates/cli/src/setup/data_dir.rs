@@ -37,7 +37,7 @@ enum Old {
 enum New {
     Data,
     OutdatedCopy,
-    /// A staged state, or nothing but a new `restore-` setting. An old one may remain from an earlier restore.
+    /// A staged state, or nothing but `restore-from`. That can stay set, so it must be new if the old data still exists.
     Restore,
     Empty,
     Missing,
@@ -115,11 +115,7 @@ pub(super) fn check(
         None => Old::Unused,
     };
     let restores = options.restore_from.is_some()
-        && host.options().is_none_or(|own| {
-            own.restore_from != options.restore_from
-                || options.restore_to.is_some() && own.restore_to != options.restore_to
-                || options.restore_cluster.is_some() && own.restore_cluster != options.restore_cluster
-        });
+        && (matches!(old, Old::Gone) || has_new_restore_setting(host, options, kept, from));
     let new = match has_data(&to) {
         true if matches!(old, Old::HasData) && !is_overwritten && is_outdated(&to, from) => New::OutdatedCopy,
         true => New::Data,
@@ -196,6 +192,23 @@ fn explain(problem: Problem, host: &Installed, is_kept: bool) -> String {
         }
     };
     why.to_owned()
+}
+
+/// Returns whether the bundle changes a `restore-` setting, or the host's own may be newer than the node's last start.
+fn has_new_restore_setting(
+    host: &Installed,
+    options: &ServeOptions,
+    kept: &[String],
+    old_dir: &Path,
+) -> bool {
+    let is_edited = kept.iter().any(|name| name.starts_with("restore-"))
+        && service::has_changed_since_start([host.dir.join(CONFIG)], old_dir);
+    is_edited
+        || host.options().is_none_or(|own| {
+            own.restore_from != options.restore_from
+                || options.restore_to.is_some() && own.restore_to != options.restore_to
+                || options.restore_cluster.is_some() && own.restore_cluster != options.restore_cluster
+        })
 }
 
 fn directory_in_invalid_line(host: &Installed) -> Option<PathBuf> {

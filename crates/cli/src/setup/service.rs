@@ -187,17 +187,22 @@ pub(super) fn warn_if_archive_is_required(options: &ServeOptions) {
     }
 }
 
+/// Returns whether one of the files was modified after a node last started on this directory.
+pub(super) fn has_changed_since_start(files: impl IntoIterator<Item: AsRef<Path>>, data_dir: &Path) -> bool {
+    let modified = |path: &Path| fs::metadata(path).and_then(|found| found.modified()).ok();
+    // A node writes its process id to this file when it starts.
+    let started: Option<SystemTime> = modified(&data_dir.join("lock"));
+    files.into_iter().filter_map(|file| modified(file.as_ref())).max() >= started
+}
+
 /// Starts the service. A running node is restarted only if it has not read its current files.
 pub(super) fn start(config: &Path, options: &ServeOptions, stopped: Stopped) -> Result<(), Failure> {
-    let modified = |path: &Path| fs::metadata(path).and_then(|found| found.modified()).ok();
     let files = FILE_SETTINGS
         .iter()
         .map(|(_, name)| config.with_file_name(name))
         .chain([config.to_owned()])
         .chain(sandbox::is_needed(options).then(|| sandbox::DROP_IN.into()));
-    // A node writes its process id to this file when it starts.
-    let started: Option<SystemTime> = modified(&options.data_dir.join("lock"));
-    let is_outdated = files.filter_map(|file| modified(&file)).max() >= started;
+    let is_outdated = has_changed_since_start(files, &options.data_dir);
     let is_member = quorate_engine::belongs_to_cluster(&options.data_dir).unwrap_or(false);
     systemctl(&["enable", UNIT])?;
     systemctl(&[if is_outdated { "restart" } else { "start" }, UNIT])?;

@@ -536,6 +536,23 @@ fn an_old_restore_from_does_not_excuse_a_forgotten_move() {
 }
 
 #[test]
+fn a_restore_from_of_the_host_counts_if_it_is_new_or_the_data_is_lost() {
+    let site = Site::of_one_host("");
+    let move_to = |name: &str| site.init(&format!("--set data-dir={}", site.path(name).display()));
+    let (node, backup) = (site.serve(), site.path("backup").display().to_string());
+    assert_eq!(Outcome::of(&mut site.command(&format!("backup {backup}"))).code, 0);
+    drop(node);
+    site.write("etc/quorate.toml", &format!("{}restore-from = {backup:?}\n", site.read("etc/quorate.toml")));
+    move_to("restored");
+    site.install("--replace");
+    drop(site.serve());
+    move_to("empty");
+    site.rejects_install("--replace", "does not hold this node's data");
+    std::fs::remove_dir_all(site.path("restored")).unwrap();
+    site.install("--replace");
+}
+
+#[test]
 fn a_new_data_dir_needs_a_current_copy() {
     for engine in ["", "--set log-engine=sled"] {
         let site = Site::of_one_host(engine);
