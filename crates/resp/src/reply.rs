@@ -62,6 +62,11 @@ impl Reply {
         Self { out, protocol, discarding: false, len_max: usize::MAX, has_overflowed: false, elements: 0 }
     }
 
+    /// Creates an empty reply with room for this many bytes.
+    pub fn with_capacity(protocol: Protocol, bytes: usize) -> Self {
+        Self { out: BytesMut::with_capacity(bytes), ..Self::new(protocol) }
+    }
+
     /// Creates a reply that discards everything: every call is a no-op and its length stays 0.
     pub fn discarding() -> Self {
         Self { discarding: true, ..Self::new(Protocol::Resp2) }

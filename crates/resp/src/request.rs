@@ -47,15 +47,20 @@ impl Request {
     where
         I: IntoIterator<Item: AsRef<[u8]>>,
     {
-        let mut frame = BytesMut::new();
-        let mut ranges = ArgRanges::new();
+        // The length is added up first, so that the frame is allocated once.
+        let mut parts = SmallVec::<[I::Item; 8]>::new();
+        let (mut ranges, mut len) = (ArgRanges::new(), 0);
         for arg in args {
-            let start = offset(frame.len())?;
-            let end = offset(frame.len().saturating_add(arg.as_ref().len()))?;
-            frame.put_slice(arg.as_ref());
-            ranges.push(start..end);
+            let start = offset(len)?;
+            len = len.saturating_add(arg.as_ref().len());
+            ranges.push(start..offset(len)?);
+            parts.push(arg);
         }
-        Ok(Self { frame: frame.freeze(), args: ranges })
+        let mut frame = Vec::with_capacity(len);
+        for part in parts {
+            frame.extend_from_slice(part.as_ref());
+        }
+        Ok(Self::new(frame.into(), ranges))
     }
 
     /// The number of arguments, the command's name included.

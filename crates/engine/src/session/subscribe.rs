@@ -13,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_commands::{Args, Command, Error, SUBSCRIPTION_BYTES_MAX, SubscriptionKind, User};
 use quorate_resp::{Protocol, Reply};
+use smallvec::SmallVec;
 
 use super::backend::Backend;
 use super::{Flow, Registration, Session};
@@ -22,6 +23,9 @@ use quorate_machine::state::internal;
 
 /// The most subscriptions per connection, of all kinds together.
 const SUBSCRIPTIONS_MAX: usize = 1024 * 1024;
+
+/// The room that a confirmation needs besides its name.
+const CONFIRMATION_BYTES: usize = 48;
 
 const TOO_LONG: &str = "ERR The channel name or pattern is too long";
 const TOO_MANY: &str =
@@ -163,7 +167,7 @@ impl Change {
         notifications: &Arc<Notifications>,
     ) -> [Slot; 2] {
         let Change { kind, adds, names, confirmation } = self;
-        let counts: Vec<_> =
+        let counts: SmallVec<[_; 1]> =
             names.iter().map(|name| (kind, name.clone(), if adds { 1 } else { -1 })).collect();
         let (client, guard) = (client.handle(), RecountGuard(Some(Arc::clone(notifications))));
         let register = Action::new(move |effects| {
@@ -232,13 +236,13 @@ fn apply_change(
     args: Args<'_>,
     protocol: Protocol,
 ) -> (Vec<Bytes>, Bytes) {
-    let mut reply = Reply::new(protocol);
-    let mut changed = Vec::new();
     let mut names: Vec<Bytes> = args.from(1).iter().map(|name| Bytes::copy_from_slice(name)).collect();
     if names.is_empty() {
         names.extend(own.names[kind.index()].iter().cloned());
     }
     let none = names.is_empty();
+    let bytes = names.iter().map(|name| name.len() + CONFIRMATION_BYTES).sum();
+    let mut reply = Reply::with_capacity(protocol, bytes);
     let mut confirm = |own: &Subscriber, name: Option<&[u8]>| {
         let [channels, patterns, shards] = own.names.each_ref().map(BTreeSet::len);
         let count = if kind == SubscriptionKind::Shard { shards } else { channels + patterns };
@@ -247,16 +251,14 @@ fn apply_change(
         reply.bulk_or_null(name);
         reply.count(count);
     };
-    for name in names {
+    names.retain(|name| {
         let set = &mut own.names[kind.index()];
-        let has_changed = if adds { set.insert(name.clone()) } else { set.remove(&name) };
-        confirm(own, Some(&name));
-        if has_changed {
-            changed.push(name);
-        }
-    }
+        let has_changed = if adds { set.insert(name.clone()) } else { set.remove(name) };
+        confirm(own, Some(name));
+        has_changed
+    });
     if none {
         confirm(own, None);
     }
-    (changed, reply.take())
+    (names, reply.take())
 }

@@ -7,7 +7,8 @@ use quorate_commands::settings::SettingId;
 use quorate_commands::{MemoryReport, State, SubscriptionKind, Ticket, Unblocker};
 use quorate_keyspace::{Blob, DbIndex, Millis};
 use quorate_raft_types::NodeId;
-use quorate_resp::{Request, parse_i64, parse_u64};
+use quorate_resp::{Request, format_integer, parse_i64, parse_u64};
+use smallvec::SmallVec;
 
 use super::effects::{Effect, Frontend, WaiterEffects};
 use super::voter_memory::Report;
@@ -26,11 +27,10 @@ pub const FIRST_PASSWORD_SET: SettingId = SettingId::of("first-auth-placed");
 
 /// Adds deltas to the sending node's subscription counts.
 pub fn count_subscriptions(deltas: &[(SubscriptionKind, Bytes, i64)]) -> Request {
-    let mut args = vec![Bytes::from_static(COUNT)];
-    for (kind, name, by) in deltas {
-        args.extend([Bytes::from(kind.index().to_string()), Bytes::from(by.to_string()), name.clone()]);
-    }
-    Request::from_args(args)
+    const KINDS: [&[u8]; SubscriptionKind::ALL.len()] = [b"0", b"1", b"2"];
+    let numbers: SmallVec<[_; 1]> = deltas.iter().map(|(.., by)| format_integer(*by)).collect();
+    let args = deltas.iter().zip(&numbers).flat_map(|((kind, name, _), by)| [KINDS[kind.index()], by, name]);
+    Request::from_args(std::iter::once(COUNT).chain(args))
 }
 
 /// Reports the sending node's subscription counts back to it.
