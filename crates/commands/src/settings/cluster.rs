@@ -400,9 +400,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(0, i64::MAX),
         "1000000",
-        "Maximum keys tracked for client-side caching.",
-    )
-    .compatibility_only(),
+        "Maximum keys that each node tracks for client-side caching; 0 leaves only the memory limit.",
+    ),
     Setting::new(
         "acllog-max-len",
         Cluster,
