@@ -257,6 +257,7 @@ fn apply_change(
         confirm(own, Some(name));
         has_changed
     });
+    names.shrink_to_fit();
     if none {
         confirm(own, None);
     }
