@@ -20,13 +20,17 @@ GROWTH_TOLERANCE = 2
 @dataclass
 class Result:
     name: str
-    # By size: the least CPU time per call of any sample, in µs.
+    # By size: the pairs of consecutive samples, as CPU time per call in µs.
+    pairs: dict[int, list[tuple[float, float]]] = field(default_factory=dict)
+    # By size: the pair with the median ratio. A shared CPU changes its speed, so only a pair's samples are comparable.
     ours: dict[int, float] = field(default_factory=dict)
     theirs: dict[int, float] = field(default_factory=dict)
 
     def add(self, n: int, ours: float, theirs: float) -> None:
-        self.ours[n] = min(ours, self.ours.get(n, ours))
-        self.theirs[n] = min(theirs, self.theirs.get(n, theirs))
+        pairs = self.pairs.setdefault(n, [])
+        pairs.append((ours, theirs))
+        pairs.sort(key=lambda pair: pair[0] / pair[1])
+        self.ours[n], self.theirs[n] = pairs[len(pairs) // 2]
 
     def ratio(self, n: int) -> float:
         return self.ours[n] / self.theirs[n]

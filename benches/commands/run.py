@@ -5,9 +5,10 @@ Every command and subcommand in the node's COMMAND reply needs a shape (see shap
 The reference is Redis 8.2 with an append-only file, which has the same encodings of small values. Valkey 9 runs the
 commands that it lacks. tests/real-servers installs both.
 
-Calls are pipelined, 1,000 at a time. A result is the least of three samples of 10 ms of CPU time, taken in turns with
-the reference. Shapes that miss a target get three more samples at the end. The node's time excludes the thread that
-fills new log segments with zeros, which is reported separately. Redis never rewrites its file.
+Calls are pipelined, 1,000 at a time. The node and the reference take turns for three samples of 10 ms of CPU time, and
+the result is the pair with the median ratio. Shapes that miss a target get up to twelve more pairs at the end. The
+node's time excludes the thread that fills new log segments with zeros, which is reported separately. Redis never
+rewrites its file.
 
 It exits with 1 if a shape is missing or fails, or on a missed target that accepted.py does not list.
 """
@@ -34,6 +35,7 @@ from stage import Server, Stage
 
 SCENES = data_scenes.SCENES + server_scenes.SCENES
 SAMPLES = 3
+EXTRA_ROUNDS = 4
 CHECK_SIZE = 10
 COMMON_FLAGS = ("--enable-debug-command", "local")
 DATABASES = "256"
@@ -148,7 +150,8 @@ def measure(contenders: Contenders, selection: Selection, lists_all: bool) -> li
     results = {name: result for name, result in results.items() if result.ours}
     if not results:
         return problems
-    problems += run(contenders, select({name for name, result in results.items() if result.is_outlier()}), results)
+    for _ in range(EXTRA_ROUNDS):
+        problems += run(contenders, select({name for name, result in results.items() if result.is_outlier()}), results)
     text = report(list(results.values()), lists_all)
     clock = contenders.get("Quorate").clock
     per_kilobyte = rounded(clock.excluded_seconds() * 1e9 / clock.excluded_bytes())
