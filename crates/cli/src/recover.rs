@@ -18,7 +18,7 @@ use crate::{output, usage};
 /// Arguments of `quorate recover`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// The data directory of a stopped node. It is not modified.
+    /// The data directory of a stopped node, or a quarantine (aside-N) of any node. It is not modified.
     data_dir: PathBuf,
     /// The backup to write. It must not exist yet.
     file: PathBuf,

@@ -41,7 +41,8 @@ pub(crate) struct InstallArgs {
     /// is kept as NAME.old.
     #[arg(long)]
     replace: bool,
-    /// Take the bundle's value of this setting or file, although it was changed on this host. Can be repeated.
+    /// Take the bundle's value of this setting or file, although it was changed on this host. With data-dir, also accept
+    /// a directory without the node's current data. Can be repeated.
     #[arg(long, value_name = "NAME")]
     overwrite: Vec<String>,
     /// Install nothing, and print this host's current credentials and its cluster's hosts, for `quorate init --from`.
