@@ -151,6 +151,13 @@ fn settings_that_could_harm_the_import_come_last() {
 }
 
 #[test]
+fn the_limit_of_tracked_keys_is_copied() {
+    let mut cluster = Cluster::default();
+    import(&mut cluster, "tracking-table-max-keys 7");
+    assert_eq!(cluster.settings["tracking-table-max-keys"], Value::Number(7));
+}
+
+#[test]
 fn maxmemory_neither_evicts_imported_keys_nor_replaces_the_clusters_limit() {
     let mut full = Cluster { used_memory_bytes: 2000, ..Cluster::default() };
     assert!(import(&mut full, "maxmemory 1999").contains("needs more memory") && full.settings.is_empty());
