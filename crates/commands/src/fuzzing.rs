@@ -75,7 +75,7 @@ impl Machine {
     }
 
     /// Asserts that the state survives a snapshot round trip.
-    fn assert_round_trip(&self) {
+    pub(crate) fn assert_round_trip(&self) {
         let again = State::decode(self.state.capture().encode()).expect("what was just written");
         assert_eq!(again.digest(), self.state.digest(), "a snapshot brings back the same state");
     }
@@ -132,7 +132,7 @@ const EXERCISES: &[(&str, &str)] = &[
         "XRANGE KEY - +\nXREVRANGE KEY + - COUNT 2\nXINFO STREAM KEY FULL\nXINFO GROUPS KEY\nXADD KEY * f v\nXGROUP CREATE KEY new 0\n\
          XREADGROUP GROUP new c COUNT 2 STREAMS KEY >\nXREADGROUP GROUP g c STREAMS KEY >\nXPENDING KEY g - + 10\nXPENDING KEY g\n\
          XAUTOCLAIM KEY g other 0 0\nXINFO CONSUMERS KEY g\nXACK KEY g 1-1 1-2\nXGROUP DELCONSUMER KEY g c\nXDEL KEY 1-1\n\
-         XTRIM KEY MAXLEN 1\nXSETID KEY 9999999999999999-1",
+         XADD KEY IDMP p a * f v\nXADD KEY IDMP p a * f v\nXTRIM KEY MAXLEN 1\nXSETID KEY 9999999999999999-1",
     ),
     ("", "DUMP KEY\nRENAME KEY moved\nDEL moved"),
 ];

@@ -13,11 +13,11 @@
 //! Numbers are lengths where nothing else is said; `[ ]2` is in type 19 and later ones, `[ ]3` from 21, `[ ]4` from 26 and
 //! `[ ]5` from 27 on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
 
 use quorate_keyspace::{
-    Blob, Consumer, Group, Millis, ProducerMessage, ProducerRetention, Producers, StreamBuilder,
+    Blob, Consumer, Group, Millis, Producer, ProducerMessage, ProducerRetention, Producers, StreamBuilder,
     StreamEntries, StreamId, StreamValue,
 };
 
@@ -189,13 +189,26 @@ fn group_pieces(group: &Group, kind: u8) -> Pieces<'_> {
     )
 }
 
+/// Omits the messages that `RESTORE` would reject. They exist only after `XSETID` has lowered the last id, and either
+/// have expired or refer to a trimmed entry.
+fn restorable_messages(producer: &Producer) -> impl ExactSizeIterator<Item = &ProducerMessage> {
+    let (mut kept, mut ids) = (Vec::<&ProducerMessage>::new(), BTreeSet::<&[u8]>::new());
+    for message in Vec::from_iter(producer.messages()).into_iter().rev() {
+        if ids.insert(&message.id) && kept.last().is_none_or(|newer| message.entry < newer.entry) {
+            kept.push(message);
+        }
+    }
+    kept.into_iter().rev()
+}
+
 fn producer_pieces(producers: &Producers) -> Pieces<'_> {
     let ProducerRetention { seconds, messages_max } = producers.retention();
     let known = producers.iter().flat_map(|producer| {
-        let messages = producer
-            .messages()
-            .flat_map(|message| once(Piece::String(&message.id)).chain(id_pieces(message.entry)));
-        [Piece::String(producer.name()), Piece::count(producer.messages().len())].into_iter().chain(messages)
+        let messages = restorable_messages(producer);
+        let head = [Piece::String(producer.name()), Piece::count(messages.len())];
+        let messages =
+            messages.flat_map(|message| once(Piece::String(&message.id)).chain(id_pieces(message.entry)));
+        head.into_iter().chain(messages)
     });
     let head = [Piece::Length(seconds), Piece::Length(messages_max), Piece::count(producers.iter().len())];
     Box::new(

@@ -14,6 +14,8 @@ pub(crate) mod range;
 pub(crate) mod read;
 pub(crate) mod references;
 pub(crate) mod removal;
+#[cfg(test)]
+mod tests;
 
 use quorate_keyspace::{
     Consumer, Group, Scope, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamValue, Value,

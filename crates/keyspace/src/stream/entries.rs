@@ -110,7 +110,7 @@ impl StreamEntries {
                 self.blocks.push_back(block);
             }
         }
-        self.added += 1;
+        self.added = self.added.wrapping_add(1);
         self.last_id = id;
         if self.len() == 1 {
             self.first_id = id;

@@ -296,12 +296,9 @@ impl StreamDecoder {
 
     fn message(&mut self, rest: &mut PieceReader<'_>) -> Result<Option<()>, Error> {
         let (Some(entry), Some(id)) = (rest.id(), rest.bytes()) else { return Ok(None) };
-        let corrupt = || Error::Corrupt("a producer's message");
-        let (producers, producer) = self.producers.as_mut().ok_or_else(corrupt)?;
-        producers
-            .restore(producer, ProducerMessage { id: Blob::shared(id), entry })
-            .map(Some)
-            .ok_or_else(corrupt)
+        let (producers, producer) = self.producers.as_mut().ok_or(Error::Corrupt("a producer's message"))?;
+        producers.push(producer, ProducerMessage { id: Blob::shared(id), entry });
+        Ok(Some(()))
     }
 
     fn finish_group(&mut self) -> Result<(), Error> {

@@ -2,6 +2,9 @@
 //!
 //! The caller derives a message id if the producer gives none. Each producer's most recent messages are retained, up to
 //! a count and an age. A message's age comes from its entry id. Both trees of a producer hold the same messages.
+//!
+//! `XSETID` can lower the entry ids. An expired message can then stay behind a live one, and its id can arrive again.
+//! `RESTORE` can set the counters and limits to any value.
 
 use std::sync::Arc;
 
@@ -44,9 +47,9 @@ impl Default for ProducerRetention {
 #[derive(Clone, Debug)]
 pub struct Producer {
     name: Blob,
-    /// By entry, which is the order in which they came.
+    /// In arrival order.
     by_entry: CowTree<ProducerMessage>,
-    /// By their own ids.
+    /// By their own ids; of equal ones, the newest is first.
     by_id: CowTree<ProducerMessage>,
 }
 
@@ -115,8 +118,8 @@ impl Producer {
     }
 
     fn remove_oldest(&mut self) {
-        if let Some(message) = self.by_entry.pop_front() {
-            self.by_id.remove(self.lower_bound(&message.id));
+        if let Some(oldest) = self.by_entry.pop_front() {
+            self.by_id.remove(self.by_id.partition_point(|message| *message.id <= *oldest.id) - 1);
         }
     }
 
@@ -189,7 +192,7 @@ impl Producers {
 
     /// Counts a duplicate message.
     pub fn record_duplicate(&mut self) {
-        Arc::make_mut(&mut self.0).duplicates += 1;
+        Arc::make_mut(&mut self.0).duplicates = self.0.duplicates.wrapping_add(1);
     }
 
     /// Records a message whose entry is now the last in the stream, and drops messages beyond the retention limits.
@@ -197,16 +200,17 @@ impl Producers {
         let retention = self.0.retention;
         self.change(producer, |producer| {
             producer.remove_expired(retention, now);
-            while producer.by_entry.len() as u64 >= retention.messages_max {
+            producer.push(ProducerMessage { id: Blob::shared(id), entry });
+            while producer.by_entry.len() as u64 > retention.messages_max {
                 producer.remove_oldest();
             }
-            producer.push(ProducerMessage { id: Blob::shared(id), entry });
         });
         let state = Arc::make_mut(&mut self.0);
-        state.added += 1;
+        state.added = state.added.wrapping_add(1);
         // Clean up idle producers round-robin. Each message adds at most one producer and checks two.
         for step in 0..2 {
-            let at = (state.added.wrapping_mul(2) + step) as usize % state.producers.len();
+            let turn = (state.added.wrapping_mul(2) + step) as usize;
+            let Some(at) = turn.checked_rem(state.producers.len()) else { break };
             let (forgotten, is_idle) = state
                 .producers
                 .update(at, |producer| {
@@ -234,6 +238,11 @@ impl Producers {
             let follows = producer.by_entry.last().is_none_or(|last| last.entry < message.entry);
             (follows && producer.find(&message.id).is_none()).then(|| producer.push(message))
         })
+    }
+
+    /// Restores a message from a snapshot, which can have any order that [`Producers::record`] was called in.
+    pub(super) fn push(&mut self, producer: &[u8], message: ProducerMessage) {
+        self.change(producer, |producer| producer.push(message));
     }
 
     fn lower_bound(&self, name: &[u8]) -> usize {
