@@ -47,19 +47,15 @@ impl Request {
     where
         I: IntoIterator<Item: AsRef<[u8]>>,
     {
-        // The length is added up first, so that the frame is allocated once.
-        let mut parts = SmallVec::<[I::Item; 8]>::new();
-        let (mut ranges, mut len) = (ArgRanges::new(), 0);
+        // A small frame is assembled on the stack, so that it is allocated once.
+        let mut frame = SmallVec::<[u8; 256]>::new();
+        let mut ranges = ArgRanges::new();
         for arg in args {
-            let start = offset(len)?;
-            len = len.saturating_add(arg.as_ref().len());
-            ranges.push(start..offset(len)?);
-            parts.push(arg);
+            let arg = arg.as_ref();
+            ranges.push(offset(frame.len())?..offset(frame.len().saturating_add(arg.len()))?);
+            frame.extend_from_slice(arg);
         }
-        let mut frame = Vec::with_capacity(len);
-        for part in parts {
-            frame.extend_from_slice(part.as_ref());
-        }
+        let frame = if frame.spilled() { frame.into_boxed_slice() } else { Box::from(&frame[..]) };
         Ok(Self::new(frame.into(), ranges))
     }
 

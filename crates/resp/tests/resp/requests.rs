@@ -247,3 +247,18 @@ fn requests_built_from_arguments() {
     encode_request(["GET", ""], &mut out);
     assert_eq!(&out[..], b"*2\r\n$3\r\nGET\r\n$0\r\n\r\n");
 }
+
+#[test]
+fn each_argument_is_dropped_before_the_next_is_taken() {
+    struct Guard<'a>(std::sync::MutexGuard<'a, Vec<u8>>);
+    impl AsRef<[u8]> for Guard<'_> {
+        fn as_ref(&self) -> &[u8] {
+            &self.0
+        }
+    }
+    for len in [1, 1000] {
+        let shared = std::sync::Mutex::new(vec![b'a'; len]);
+        let request = Request::from_args((0..3).map(|_| Guard(shared.try_lock().expect("a free lock"))));
+        assert_eq!(Vec::from_iter(request.args()), vec![vec![b'a'; len]; 3]);
+    }
+}
