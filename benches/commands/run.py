@@ -150,8 +150,10 @@ def measure(contenders: Contenders, selection: Selection, lists_all: bool) -> li
     results = {name: result for name, result in results.items() if result.ours}
     if not results:
         return problems
+    # Selected once: to stop as soon as a shape passes would favour those near a limit.
+    outliers = select({name for name, result in results.items() if result.is_outlier()})
     for _ in range(EXTRA_ROUNDS):
-        problems += run(contenders, select({name for name, result in results.items() if result.is_outlier()}), results)
+        problems += run(contenders, outliers, results)
     text = report(list(results.values()), lists_all)
     clock = contenders.get("Quorate").clock
     per_kilobyte = rounded(clock.excluded_seconds() * 1e9 / clock.excluded_bytes())
