@@ -172,7 +172,7 @@ def evaluate(status: int, output: str, lines_max: int) -> tuple[str, list[str], 
 
 
 def without_local_paths(output: str) -> str:
-    output = relative(output)
+    output = re.sub(r"/\S*/registry/src/[^/\s]+/", "", relative(output))
     for variable in ("QUORATE_CACHE", "HOME"):
         if directory := os.environ.get(variable, "").rstrip("/"):
             output = re.sub(rf"(?<![\w/]){re.escape(directory)}/", f"${variable}/", output)

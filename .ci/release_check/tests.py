@@ -352,6 +352,12 @@ class Pages(Repository):
         self.release(0, ["table"])
         self.assertIn(f"-->\n{first}\n\n{second}\n\nin $HOME/file\n", self.pages()[0])
 
+    def test_the_path_of_a_dependency_starts_at_its_name(self) -> None:
+        self.write({"target/trace.sh": "echo at /opt/cargo/registry/src/example.org-12ab/bytes-1.0.0/src/lib.rs:1"})
+        self.commit({".ci/run": HEAD + "check trace 60 ./fake trace", TEMPLATE: with_summary("{{ trace ~ ^at .* }}")})
+        self.release(0, ["trace"])
+        self.assertIn("at bytes-1.0.0/src/lib.rs:1", self.pages()[0])
+
     def test_output_that_the_page_cannot_quote_is_an_error(self) -> None:
         self.commit({TEMPLATE: with_summary("{{ faults ~ ^other output }}")})
         self.assertIn("the output of 'faults' does not match", self.release(1, ALL))
