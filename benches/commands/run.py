@@ -6,7 +6,7 @@ The reference is Redis 8.2 with an append-only file, which has the same encoding
 commands that it lacks. tests/real-servers installs both.
 
 Calls are pipelined, 1,000 at a time. The node and the reference take turns for three samples of 10 ms of CPU time, and
-the result is the pair with the median ratio. Shapes that miss a target get up to twelve more pairs at the end. The
+the result is the pair with the median ratio. Shapes that miss a target get twelve more pairs at the end. The
 node's time excludes the thread that fills new log segments with zeros, which is reported separately. Redis never
 rewrites its file.
 
