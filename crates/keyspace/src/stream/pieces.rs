@@ -9,7 +9,7 @@
 //! pending  := 0x05 id consumer:u32 delivered:i64 deliveries:u64 the consumer's index in the group
 //! memory   := 0x06 seconds:u64 messages_max:u64 added:u64 duplicates:u64
 //! producer := 0x07 name_bytes:u32 name                          sorted by name
-//! message  := 0x08 entry:id id_bytes:u32 id                     sorted by entry
+//! message  := 0x08 entry:id id_bytes:u32 id                     in arrival order
 //! id       := ms:u64 seq:u64                                    these two big-endian
 //! opt      := 0x00 | 0x01 number:i64                            the first form is padded with 8 zero bytes
 //! ```

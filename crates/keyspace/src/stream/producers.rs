@@ -249,7 +249,7 @@ impl Producers {
         self.0.producers.partition_point(|producer| *producer.name < *name)
     }
 
-    /// Changes a producer, creating it if needed.
+    /// Changes a producer. It exists only while it has messages, as in a decoded snapshot.
     fn change<T>(&mut self, name: &[u8], change: impl FnOnce(&mut Producer) -> T) -> T {
         let at = self.lower_bound(name);
         let state = Arc::make_mut(&mut self.0);
@@ -263,6 +263,9 @@ impl Producers {
         });
         let (result, before, after) = changed.expect("the producer exists or was just inserted");
         state.retained = state.retained + after - before;
+        if after == 0 {
+            state.producers.remove(at);
+        }
         result
     }
 }
@@ -356,6 +359,16 @@ mod tests {
         }
         assert_eq!((producers.iter().len(), producers.retained()), (2, 101));
         assert_eq!(producers.iter().map(|producer| producer.messages().len()).sum::<usize>(), 101);
+    }
+
+    #[test]
+    fn a_producer_without_messages_is_dropped_at_once() {
+        let mut producers = Producers::new(ProducerRetention { seconds: 100, messages_max: 0 }, 0, 0);
+        for name in [b"a", b"b", b"c"] {
+            producers.push(name, ProducerMessage { id: Blob::shared(b"old"), entry: id(1) });
+        }
+        assert!(send(&mut producers, "b", "new", 2));
+        assert_eq!((producers.iter().len(), producers.retained()), (2, 2));
     }
 
     #[test]
