@@ -42,12 +42,26 @@ class Comparison:
 
     def on_redis(self, pipeline: Pipeline) -> tuple[Output, list[Frame]]:
         reset(self.redis_admin, pipeline)
+        connection, unsent = Connection(self.redis.port), Step([], {})
+        for command in (command for step in pipeline.all_steps() for command in step.commands):
+            # RESET logs out, and Redis can disconnect such a client if it has more than 1 KiB of unsent replies.
+            if command == ["RESET"]:
+                connection.send(unsent.encoded())
+                unsent.commands.clear()
+                until("Redis to send its replies", lambda: self.has_redis_replied(connection))
+            unsent.commands.append(command)
         # Redis discards its unsent replies at a half-close, and overlooks a protocol error behind a blocked command.
         # So the steps end with QUIT, and the real ending gets a connection of its own.
-        steps = [Step(step.commands, {}) for step in pipeline.all_steps()]
-        body = Connection(self.redis.port).exchange(steps, Ending.QUIT)
+        body = connection.exchange([unsent], Ending.QUIT)
         ending = Connection(self.redis.port).exchange([], pipeline.ending)
         return Output(body[:-1] + ending), final_data(self.redis_admin)
+
+    def has_redis_replied(self, connection: Connection) -> bool:
+        connection.receive_available()
+        host, port = connection.socket.getsockname()
+        idle = {f"addr={host}:{port}", f"tot-net-in={connection.sent_bytes}", "qbuf=0", "argv-mem=0", "obl=0", "oll=0"}
+        clients = self.redis_admin("CLIENT", "LIST").decode().splitlines()
+        return any(idle <= set(client.split()) for client in clients)
 
     def on_quorate(self, pipeline: Pipeline) -> tuple[Output, list[Frame]]:
         node = self.leader if pipeline.is_on_leader else self.follower

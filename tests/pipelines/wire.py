@@ -26,7 +26,7 @@ class Connection:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.incoming, self.outgoing, self.is_open = ssl.MemoryBIO(), ssl.MemoryBIO(), True
         self.tls = tls.tls.wrap_bio(self.incoming, self.outgoing, server_hostname=tls.host) if tls else None
-        self.received = bytearray()
+        self.received, self.sent_bytes = bytearray(), 0
         while self.tls and not self.tls.version():
             with contextlib.suppress(ssl.SSLWantReadError):
                 self.tls.do_handshake()
@@ -48,8 +48,7 @@ class Connection:
 
     def send_pipeline(self, steps: list[Step], ending: Ending) -> None:
         for data, pause in pieces(steps, ending):
-            (self.tls or self.outgoing).write(data)
-            self.flush()
+            self.send(data)
             time.sleep(pause)
         if self.tls and ending is Ending.HALF_CLOSE:
             with contextlib.suppress(ssl.SSLWantReadError):
@@ -59,6 +58,11 @@ class Connection:
             # The server may have closed already.
             with contextlib.suppress(OSError):
                 self.socket.shutdown(socket.SHUT_WR)
+
+    def send(self, data: bytes) -> None:
+        self.sent_bytes += len(data)
+        (self.tls or self.outgoing).write(data)
+        self.flush()
 
     def flush(self) -> None:
         data = memoryview(self.outgoing.read())
@@ -78,6 +82,10 @@ class Connection:
             data = b""
         self.received += data
         self.is_open = bool(data)
+
+    def receive_available(self) -> None:
+        while self.is_open and select.select([self.socket], [], [], 0)[0]:
+            self.receive()
 
     def frames(self) -> Iterator[Frame]:
         plain = self.received
