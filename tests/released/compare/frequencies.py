@@ -4,6 +4,7 @@ Each draw has one chance in eight. A count is compared with that expectation, no
 """
 
 import contextlib
+import itertools
 import pathlib
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -13,8 +14,10 @@ from harness import Client, Cluster, ErrorReply, Servers
 from nodes import FLAGS, start_redis, wait_for_feature_level
 
 CHOICES = 8
-CONNECTIONS, ROUNDS = 32, 25
-EXPECTED = CONNECTIONS * ROUNDS // CHOICES
+# A node stops predicting the results of a connection that often writes. A bias in the predictions therefore fades in a
+# long series of calls, so each series is short and has new connections.
+SERIES, CONNECTIONS, ROUNDS = 5, 32, 5
+EXPECTED = SERIES * CONNECTIONS * ROUNDS // CHOICES
 # 4.8 standard deviations: a correct server exceeds it in about one of 400,000 counts.
 TOLERANCE = 45
 READ_MODES = ("index", "lease", "local")
@@ -98,18 +101,20 @@ def count(
     port: int, setup: list[list[str]], command: list[object], is_hit: Callable[[Any], bool], is_numbered: bool = False
 ) -> int:
     """Each connection has one call in flight: a pipeline would take another path through the node."""
-    with contextlib.ExitStack() as stack:
-        clients, hits = [stack.enter_context(Client(port)) for _ in range(CONNECTIONS)], 0
-        for client in clients:
-            client.pipeline(setup)
-        for first in range(0, CONNECTIONS * ROUNDS, CONNECTIONS):
-            for number, client in enumerate(clients, first):
-                client.send(*command, *([number] if is_numbered else []))
+    numbers, hits = itertools.count(), 0
+    for _ in range(SERIES):
+        with contextlib.ExitStack() as stack:
+            clients = [stack.enter_context(Client(port)) for _ in range(CONNECTIONS)]
             for client in clients:
-                if isinstance(reply := client.reply(), ErrorReply):
-                    raise reply
-                hits += is_hit(reply)
-        return hits
+                client.pipeline(setup)
+            for _ in range(ROUNDS):
+                for client in clients:
+                    client.send(*command, *([next(numbers)] if is_numbered else []))
+                for client in clients:
+                    if isinstance(reply := client.reply(), ErrorReply):
+                        raise reply
+                    hits += is_hit(reply)
+    return hits
 
 
 def frequency(hits: int) -> str:
