@@ -40,8 +40,8 @@ pub(crate) struct Compactor(Mutex<Progress>);
 #[derive(Debug, Default)]
 struct Progress {
     pass: Option<Compaction>,
-    /// The fragmentation and the applied index at the start of `pass`.
-    initial: (u64, u64),
+    /// The allocator's statistics and the applied index at the start of `pass`.
+    initial: (ProcessMemory, u64),
     /// The fragmentation that a pass could not lower, perhaps because writes left new holes behind it.
     remaining_bytes: u64,
     /// Whether `pass` began while there were few writes.
@@ -70,15 +70,19 @@ impl Progress {
             // Writes are paused, so this pass can succeed where the last one failed.
             Urgency::Full => (self.immovable_bytes, 64),
         };
-        (self.initial, self.began_quiet) = ((fragmented, applied), urgency == Urgency::Quiet);
+        (self.initial, self.began_quiet) = ((stats, applied), urgency == Urgency::Quiet);
         fragmented > kept + (stats.allocated_bytes / divisor).max(FRAGMENTED_BYTES_MIN)
     }
 
-    /// Ends the pass. One that has gained much is followed by another.
-    fn finish(&mut self, left_bytes: u64, applied: u64) {
+    /// Ends the pass. Another one follows if it has gained much, or if much fragmentation has arisen meanwhile.
+    fn finish(&mut self, stats: ProcessMemory, applied: u64) {
         self.pass = None;
-        let (initial_bytes, initial_applied) = self.initial;
-        if left_bytes > initial_bytes / 4 * 3 {
+        let (initial, initial_applied) = self.initial;
+        if stats.fragmented_bytes() > initial.fragmented_bytes() / 4 * 3 {
+            // The pass has not tried to fill the holes that appeared behind it.
+            let freed_bytes = initial.allocated_bytes.saturating_sub(stats.allocated_bytes);
+            let left_bytes =
+                stats.fragmented_bytes().saturating_sub(freed_bytes).min(initial.fragmented_bytes());
             self.remaining_bytes = left_bytes;
             if self.began_quiet {
                 self.quiet_remaining_bytes = left_bytes;
@@ -113,8 +117,7 @@ impl Compactor {
         while memory.captures.get() == 0 && began.elapsed() < SLICE_INTERVAL {
             let (pass, step_began) = (progress.pass.get_or_insert_default(), Instant::now());
             if shared.try_change_layout(|keyspace| keyspace.compact(pass)) == Some(true) {
-                let left = memory.allocator_stats().unwrap_or_default().fragmented_bytes();
-                progress.finish(left, shared.applied());
+                progress.finish(memory.allocator_stats().unwrap_or_default(), shared.applied());
                 (allocator.release)();
                 break;
             }
@@ -135,19 +138,26 @@ impl Compactor {
 mod tests {
     use super::*;
 
+    const URGENCIES: [Urgency; 4] = [Urgency::Busy, Urgency::Quiet, Urgency::Soon, Urgency::Full];
+
+    fn memory(allocated_mib: u64, fragmented_mib: u64) -> ProcessMemory {
+        let (allocated_bytes, active_bytes) = (allocated_mib << 20, (allocated_mib + fragmented_mib) << 20);
+        ProcessMemory { allocated_bytes, active_bytes, ..ProcessMemory::default() }
+    }
+
     fn fragmented() -> ProcessMemory {
-        ProcessMemory { allocated_bytes: 800 << 20, active_bytes: 1000 << 20, ..ProcessMemory::default() }
+        memory(800, 200)
     }
 
     #[test]
     fn a_full_node_compacts_again_after_writes_have_fragmented_it() {
         let (stats, mut progress) = (fragmented(), Progress::default());
         assert!(progress.is_worthwhile(stats, 1, Urgency::Soon));
-        progress.finish(stats.fragmented_bytes(), 5000);
+        progress.finish(stats, 5000);
         assert!(!progress.is_worthwhile(stats, 5000, Urgency::Soon));
         assert!(progress.is_worthwhile(stats, 5000, Urgency::Full));
         // Without writes it has gained nothing either, so another pause would be in vain.
-        progress.finish(stats.fragmented_bytes(), 5000);
+        progress.finish(stats, 5000);
         assert!(!progress.is_worthwhile(stats, 5001, Urgency::Full));
     }
 
@@ -155,11 +165,41 @@ mod tests {
     fn compaction_is_repeated_once_fragmenting_writes_end() {
         let (stats, mut progress) = (fragmented(), Progress::default());
         assert!(progress.is_worthwhile(stats, 1, Urgency::Busy));
-        progress.finish(stats.fragmented_bytes(), 5000);
+        progress.finish(stats, 5000);
         assert!(!progress.is_worthwhile(stats, 6000, Urgency::Busy));
         assert!(progress.is_worthwhile(stats, 6000, Urgency::Quiet));
         // A trickle of writes does not make it run for ever.
-        progress.finish(stats.fragmented_bytes(), 6010);
+        progress.finish(stats, 6010);
         assert!(!progress.is_worthwhile(stats, 6020, Urgency::Quiet));
+    }
+
+    #[test]
+    fn fragmentation_that_arises_during_a_pass_gets_another_pass() {
+        // A large deletion, one that cancels the gain of the pass, and values replaced by others of a different size.
+        for after in [memory(200, 700), memory(600, 190), memory(800, 400)] {
+            for urgency in URGENCIES {
+                // Without a new entry, a background thread has freed the values.
+                for applied in [1, 2] {
+                    let mut progress = Progress::default();
+                    assert!(progress.is_worthwhile(fragmented(), 1, urgency));
+                    progress.finish(after, applied);
+                    assert!(progress.is_worthwhile(after, applied, urgency), "{urgency:?}: {after:?}");
+                    progress.finish(after, applied);
+                    assert!(!progress.is_worthwhile(after, applied, urgency), "{urgency:?}: {after:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn growth_and_small_deletions_do_not_repeat_a_pass_that_gained_nothing() {
+        for after in [memory(1000, 200), memory(790, 210), memory(790, 200)] {
+            for urgency in URGENCIES {
+                let mut progress = Progress::default();
+                assert!(progress.is_worthwhile(fragmented(), 1, urgency));
+                progress.finish(after, 1);
+                assert!(!progress.is_worthwhile(after, 1, urgency), "{urgency:?}: {after:?}");
+            }
+        }
     }
 }
