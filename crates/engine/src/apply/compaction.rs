@@ -27,7 +27,7 @@ pub(crate) enum Urgency {
     Busy,
     /// There are few writes: it starts at 1.5 %, and takes half of the time.
     Quiet,
-    /// Fragmentation is using up the headroom: it starts at 1.5 %, and takes half of the time.
+    /// Clients are writing, and fragmentation is using up the headroom: it starts at 1.5 %, and takes half of the time.
     Soon,
     /// Apply is waiting: it takes all of the time.
     Full,
@@ -46,7 +46,7 @@ struct Progress {
     remaining_bytes: u64,
     /// Whether `pass` began while there were few writes.
     began_quiet: bool,
-    /// The fragmentation that such a pass could not lower.
+    /// The fragmentation that neither such a pass nor an earlier one could lower. A pass without writes also sets it.
     quiet_remaining_bytes: u64,
     /// The fragmentation that a pass without concurrent writes could not lower. It is not in the keyspace.
     immovable_bytes: u64,
@@ -83,13 +83,13 @@ impl Progress {
             let freed_bytes = initial.allocated_bytes.saturating_sub(stats.allocated_bytes);
             let left_bytes =
                 stats.fragmented_bytes().saturating_sub(freed_bytes).min(initial.fragmented_bytes());
-            self.remaining_bytes = left_bytes;
-            if self.began_quiet {
-                self.quiet_remaining_bytes = left_bytes;
-            }
             if applied == initial_applied {
-                self.immovable_bytes = left_bytes;
+                (self.immovable_bytes, self.quiet_remaining_bytes) = (left_bytes, left_bytes);
+            } else if self.began_quiet {
+                // Even a few writes can undo a pass without changing the totals.
+                self.quiet_remaining_bytes = left_bytes.min(self.remaining_bytes);
             }
+            self.remaining_bytes = left_bytes;
         }
     }
 }
@@ -189,6 +189,17 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_quiet_pass_that_writes_have_undone_is_repeated_once() {
+        // Deletions cancel its gain, and new values of another size hide them in the totals.
+        let (stats, mut progress) = (fragmented(), Progress::default());
+        for applied in [1, 11] {
+            assert!(progress.is_worthwhile(stats, applied, Urgency::Quiet));
+            progress.finish(stats, applied + 10);
+        }
+        assert!(!progress.is_worthwhile(stats, 30, Urgency::Quiet));
     }
 
     #[test]

@@ -65,8 +65,8 @@ impl Monitor {
         });
         let left = budget.pressure_bytes().saturating_sub(memory.lasting_bytes());
         let urgency = match is_quiet {
-            _ if stats.fragmented_bytes() > left as u64 => Urgency::Soon,
             true => Urgency::Quiet,
+            false if stats.fragmented_bytes() > left as u64 => Urgency::Soon,
             false => Urgency::Busy,
         };
         if part.memory_gate.compactor.run(&part.shared, memory, urgency) {
