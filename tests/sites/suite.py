@@ -245,10 +245,18 @@ def delays_beside_a_snapshot(site: Site):
         with site.hosts[n].client() as client:
             return "rdb_bgsave_in_progress:1" in client("INFO", "persistence")
 
+    def without_snapshot() -> dict:
+        # The prefill has made a snapshot due on each node, which can start during the load.
+        for _ in range(len(NUMBERS) + 1):
+            until("no node writes a snapshot", 600, lambda: not any(map(is_saving, NUMBERS)))
+            found = report(load())
+            if not any(map(is_saving, NUMBERS)):
+                return found
+        raise Failed("a snapshot started in every attempt to measure without one")
+
     calm, busy, pauses = [], [], []
     for _ in range(SNAPSHOT_ROUNDS):
-        until("no node writes a snapshot", 600, lambda: not any(map(is_saving, NUMBERS)))
-        calm.append(report(load())["requests"]["write batch"]["delays"]["p99"])
+        calm.append(without_snapshot()["requests"]["write batch"]["delays"]["p99"])
         process = load()
         with site.hosts[2].client() as client:
             client("BGSAVE")
@@ -259,8 +267,10 @@ def delays_beside_a_snapshot(site: Site):
     ratios = [during / without for during, without in zip(busy, calm)]
     print(f"    {LARGE_MB} MB: p99 of a batch of writes is {median(calm):.1f} ms, and {median(busy):.1f} ms during a"
           f" snapshot, as medians. The ratio in each round: {', '.join(f'{ratio:.1f}' for ratio in ratios)}."
-          f" The longest pause is {max(pauses):.0f} ms.", flush=True)  # fmt: skip
-    if IS_LARGE and median(ratios) > 3:
+          f" The longest pause is {max(pauses):.0f} ms."
+          f" The lowest p99 is {min(calm):.1f} ms, and {min(busy):.1f} ms during a snapshot.", flush=True)  # fmt: skip
+    # Stalls of a shared disk in the rounds without a snapshot can hide a regression from the median.
+    if IS_LARGE and max(median(ratios), min(busy) / min(calm)) > 3:
         raise Failed("p99 beside a snapshot is more than three times that without")
 
 
