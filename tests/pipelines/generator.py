@@ -108,6 +108,7 @@ FAMILIES = DATA | {
         "CLIENT SETNAME {value}",
         "CLIENT GETNAME",
         f"RESET; HELLO {{protocol}} AUTH {{user}} {PASSWORD}",
+        f"SET app:s1 {{large}}; GET app:s1; RESET; AUTH {{user}} {PASSWORD}",
         f"RESET; INCR app:n; AUTH {{user}} {PASSWORD}",
         f"MULTI; {{commands}}; RESET; AUTH {{user}} {PASSWORD}",
     ],

@@ -23,9 +23,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
-use quorate_engine::session::{
-    Backend, ConnectedClient, Flow, OUTPUT_BYTES_UNCOUNTED, ServerContext, Session,
-};
+use quorate_engine::session::{Backend, ConnectedClient, Flow, ServerContext, Session};
 use quorate_resp::{Decoder, ProtocolError, Request};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::time::Sleep;
@@ -33,18 +31,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::input::{Input, read_ahead};
 use crate::latch::Latch;
+use crate::login_limits::LoginLimits;
 use crate::meter::Meter;
 use crate::output::{Output, Writer};
 use crate::output_limits::{
     check_output, over_output_limit, publish_output_size, soft_limit_duration, soft_limit_expired,
     track_soft_limit,
 };
-
-/// Unread output allowed for an unauthenticated client, in addition to the uncounted allowance.
-const UNAUTHENTICATED_OUTPUT_BYTES_MAX: usize = 1024;
-
-/// How long a client may take to authenticate.
-pub const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often an active and an idle connection check their timeouts.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -101,7 +94,7 @@ struct Connection<B: Backend, R, W> {
     over_soft_limit: Option<Instant>,
     /// When something was last read, written or executed.
     active: Instant,
-    connected: Instant,
+    login_limits: LoginLimits,
 }
 
 /// Why a connection ends.
@@ -126,7 +119,6 @@ enum Event {
 
 impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
     fn new(session: Session<B>, reader: R, writer: W) -> Connection<B, R, W> {
-        let now = Instant::now();
         Connection {
             client: session.client_handle(),
             meter: Meter::new(session.client_handle(), W::IS_TLS),
@@ -140,8 +132,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             input_ended: false,
             unfinished: false,
             over_soft_limit: None,
-            active: now,
-            connected: now,
+            active: Instant::now(),
+            login_limits: LoginLimits::new(),
         }
     }
 
@@ -365,8 +357,10 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         if self.unfinished {
             return Ok(!self.input.bytes.is_empty());
         }
+        let is_authenticated = !self.session.must_authenticate();
+        self.login_limits.start_requests(is_authenticated);
         // `AUTH` changes the limits, so decode one request at a time until then.
-        let requests_max = if self.session.must_authenticate() { 1 } else { self.meter.requests_max() };
+        let requests_max = if is_authenticated { self.meter.requests_max() } else { 1 };
         self.session.refresh();
         self.decoder.set_limits(self.session.limits());
         let mut decoded_bytes = 0;
@@ -397,8 +391,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         self.meter.note_output_taken();
         check_output(&self.client, self.session.tunables(), &self.output)?;
         let bytes = self.output.bytes();
-        let unauthenticated_limit = OUTPUT_BYTES_UNCOUNTED + UNAUTHENTICATED_OUTPUT_BYTES_MAX;
-        if bytes > unauthenticated_limit && self.session.must_authenticate() {
+        if self.session.must_authenticate() && !self.login_limits.admit_output(bytes) {
             // Filters in `log-level` name this target.
             tracing::warn!(target: "quorate_server::resp::connection", client = %self.client.origin.addr, bytes, "closing an unauthenticated client that does not read its replies");
             return Err(End::Killed);
@@ -506,8 +499,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         let over_soft_limit = self
             .over_soft_limit
             .is_some_and(|since| now >= since + soft_limit_duration(&self.client, tunables));
-        let unauthenticated =
-            self.session.must_authenticate() && now.saturating_duration_since(self.connected) >= AUTH_TIMEOUT;
+        let unauthenticated = self.session.must_authenticate() && self.login_limits.has_timed_out();
         let too_long_idle = !self.client.may_idle() && tunables.idle_max.is_some_and(|max| idle >= max);
         let over_soft_limit = over_soft_limit.then(|| over_output_limit(&self.client));
         over_soft_limit.or((unauthenticated || too_long_idle).then_some(End::Killed))

@@ -17,14 +17,16 @@
 mod connection;
 mod input;
 mod latch;
+mod login_limits;
 mod meter;
 mod output;
 mod output_limits;
 mod runtime;
 mod stream;
 
-pub use self::connection::{AUTH_TIMEOUT, Stop, serve};
+pub use self::connection::{Stop, serve};
 pub use self::input::READ_AHEAD_BYTES_MAX;
+pub use self::login_limits::AUTH_TIMEOUT;
 pub use self::meter::{OUTPUT_BYTES_MAX, fixed_bytes};
 pub use self::output::Writer;
 pub use self::runtime::{RUNTIME_SHUTDOWN_TIMEOUT, runtime};

@@ -16,6 +16,7 @@ use quorate_resp::{Decoder, Limits, Protocol, Reply};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::client::{Action, Client};
@@ -45,7 +46,6 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
     stop: CancellationToken,
 ) {
     let mut connection = Connection::new(facade, peer);
-    let started = tokio::time::Instant::now();
     loop {
         let unauthenticated =
             connection.client.must_authenticate(&connection.facade.backend.context().tunables());
@@ -55,7 +55,7 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
             () = ready(()), if connection.has_backlog => Wakeup::Written,
             read = stream.read_buf(for_read(&mut connection.input)) => Wakeup::Read(read),
             event = connection.events.recv() => Wakeup::Event(event),
-            () = tokio::time::sleep_until(started + AUTH_TIMEOUT), if unauthenticated => return,
+            () = tokio::time::sleep_until(connection.login_deadline), if unauthenticated => return,
         };
         let is_open = match event {
             Wakeup::Read(Ok(1..)) | Wakeup::Written => connection.process_input(),
@@ -107,6 +107,8 @@ struct Connection<B: Backend> {
     reply: Reply,
     /// Buffered requests may be waiting for earlier replies to be written.
     has_backlog: bool,
+    /// Counts from the start of the connection, or from its latest logout with `RESET`.
+    login_deadline: Instant,
 }
 
 impl<B: Backend> Connection<B> {
@@ -119,6 +121,7 @@ impl<B: Backend> Connection<B> {
             input: BytesMut::new(),
             reply: Reply::new(Protocol::Resp2),
             has_backlog: false,
+            login_deadline: Instant::now() + AUTH_TIMEOUT,
         }
     }
 
@@ -135,10 +138,14 @@ impl<B: Backend> Connection<B> {
                     // Check admission before reading the users: once the node has caught up, they are current.
                     self.client.login_error = self.facade.backend.admission().refusal();
                     let tunables = self.facade.backend.context().tunables();
+                    let was_authenticated = !self.client.must_authenticate(&tunables);
                     match self.client.execute(Args::new(&args), &tunables, &mut self.reply) {
                         Action::Continue => {}
                         Action::Failover => (self.facade.failover)(),
                         Action::Close => return false,
+                    }
+                    if was_authenticated && self.client.must_authenticate(&tunables) {
+                        self.login_deadline = Instant::now() + AUTH_TIMEOUT;
                     }
                     if self.client.keeps_failing() {
                         self.client.count_failure(self.facade.backend.context());

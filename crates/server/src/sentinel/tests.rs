@@ -16,6 +16,7 @@ use super::view::tests::facts;
 use super::{Sentinel, SentinelOptions, Sockets};
 use crate::Roles;
 use crate::descriptors::ConnectionLimit;
+use crate::resp::AUTH_TIMEOUT;
 
 /// A Sentinel port that serves until it is dropped.
 struct TestServer {
@@ -207,6 +208,26 @@ async fn the_password_is_required_if_configured_and_always_for_a_failover() {
             ("SENTINEL get-master-addr-by-name mymaster", "[\"10.0.0.2\", \"6379\"]"),
         ])
         .await;
+}
+
+#[tokio::test]
+async fn the_login_timeout_restarts_only_at_a_logout() {
+    let advance = async |duration| {
+        tokio::time::pause();
+        tokio::time::sleep(duration).await;
+        tokio::time::resume();
+    };
+    let served = serve(Roles::Any, true).await;
+    served.backend.configure(&[("requirepass", "secret")]);
+    let mut caller = served.connect().await;
+    caller.check(&[("AUTH secret", "OK")]).await;
+    advance(2 * AUTH_TIMEOUT).await;
+    caller.check(&[("RESET", "RESET")]).await;
+    advance(AUTH_TIMEOUT * 3 / 4).await;
+    caller.check(&[("RESET", "RESET")]).await;
+    advance(AUTH_TIMEOUT / 2).await;
+    caller.0.codec().queue(&["PING"]);
+    assert!(caller.0.receive().await.is_err());
 }
 
 #[tokio::test]

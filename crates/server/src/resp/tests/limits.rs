@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use quorate_connection::{Stop, serve};
+use quorate_connection::{AUTH_TIMEOUT, Stop, serve};
 use quorate_engine::Node;
 use quorate_engine::session::{Admission, Backend, Session};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -77,10 +77,60 @@ async fn limits_before_authentication_are_low_and_end_with_it() {
 }
 
 #[tokio::test]
-async fn an_unauthenticated_client_has_a_low_output_limit() {
+async fn the_replies_before_a_logout_are_delivered() {
     let served = TestServer::new().await;
     served.backend.configure(&[("requirepass", "secret")]);
     let mut wire = served.connect().await;
+    // Large replies interrupt the execution of a pipeline, and the largest fills the sockets.
+    for (bytes, rounds) in [(20_000, 1), (20_000, 100), (8_000_000, 2)] {
+        let value = "v".repeat(bytes);
+        wire.check("AUTH secret", "+OK\r\n").await;
+        wire.send(encoded(&["SET", "k", &value])).await;
+        wire.expect("+OK\r\n").await;
+        wire.send("AUTH secret\r\nGET k\r\nRESET\r\n".repeat(rounds)).await;
+        let replies = format!("+OK\r\n${bytes}\r\n{value}\r\n+RESET\r\n").repeat(rounds);
+        let (first, rest) = replies.split_at(replies.len() - bytes);
+        wire.expect(first).await;
+        wire.send("GET k\r\n").await;
+        wire.expect(rest).await;
+        wire.expect("-NOAUTH Authentication required.\r\n").await;
+    }
+    served.stop().await;
+}
+
+#[tokio::test]
+async fn the_login_timeout_restarts_only_at_a_logout() {
+    let advance = async |duration| {
+        tokio::time::pause();
+        tokio::time::sleep(duration).await;
+        tokio::time::resume();
+    };
+    let served = TestServer::new().await;
+    served.backend.configure(&[("requirepass", "secret")]);
+    let (mut wire, mut anonymous) = (served.connect().await, served.connect().await);
+    wire.check("AUTH secret", "+OK\r\n").await;
+    anonymous.check("RESET", "+RESET\r\n").await;
+    advance(2 * AUTH_TIMEOUT).await;
+    assert_eq!(anonymous.read_to_end().await, "");
+    wire.check("RESET", "+RESET\r\n").await;
+    advance(AUTH_TIMEOUT * 3 / 4).await;
+    wire.check("RESET", "+RESET\r\n").await;
+    advance(AUTH_TIMEOUT / 2).await;
+    assert_eq!(wire.read_to_end().await, "");
+    served.stop().await;
+}
+
+#[tokio::test]
+async fn an_unauthenticated_client_has_a_low_output_limit() {
+    check_low_output_limit("RESET", "+RESET\r\n").await;
+    check_low_output_limit("AUTH secret\r\nRESET", "+OK\r\n+RESET\r\n").await;
+}
+
+async fn check_low_output_limit(first_requests: &str, first_replies: &str) {
+    let served = TestServer::new().await;
+    served.backend.configure(&[("requirepass", "secret")]);
+    let mut wire = served.connect().await;
+    wire.check(first_requests, first_replies).await;
     wire.check("GET a", "-NOAUTH Authentication required.\r\n").await;
     let requests = encoded(&["GET", "a"]).repeat(1000);
     let (mut reader, mut writer) = wire.stream.split();
