@@ -222,6 +222,8 @@ class Generator:
                     commands += self.commands(self.template([name for name in self.families if name in DATA]))
             else:
                 commands.append([self.word(word) for word in command.split()])
+                # No invalidation is due for the reads before these, but Redis sends one if tracking is on again.
+                self.tracked += command in ("RESET", "CLIENT TRACKING OFF")
         return commands
 
     def word(self, word: str) -> str:
