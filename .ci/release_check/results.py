@@ -148,6 +148,20 @@ class Results:
             "that limit."
         )
 
+    def library(self) -> str:
+        def ratios(workload: str) -> list[str]:
+            (row,) = self.find("benchmark: the library", rf"^\| {re.escape(workload)} .*")
+            return re.findall(r"([0-9.]+)×", row)
+
+        read, _ = ratios("read | 1 | `lease`")
+        redis, hiqlite = ratios("write | 1 | `index`")
+        _, concurrent = ratios("write | 64 | `index`")
+        return (
+            f"With three nodes, one task's linearizable lease reads are {read} times as fast as `GET` from Redis over "
+            f"loopback. Its durable writes have {redis} times the throughput of Redis, which waits for no disk, and "
+            f"{hiqlite} times that of hiqlite. With 64 tasks, they have {concurrent} times that of hiqlite."
+        )
+
     def zones(self) -> str:
         name = "benchmark: HA Redis, three zones"
         trip, fsync = (self.find(name, rf"^Measured: .*?{what} (\S+) µs")[0] for what in ("round trip", "fsync"))
