@@ -35,10 +35,39 @@ struct ShardNode {
     offset: u64,
     is_alive: bool,
     accepts_clients: bool,
+    evidence: Evidence,
     /// Whether the slot map names it.
     is_listed: bool,
     /// The first and the last slot of a master.
     slots: Option<(u16, u16)>,
+}
+
+/// The evidence that a client can connect to a node, the weakest first. Pings and readiness reports can be a second old,
+/// so only Raft may know yet that a restarted node runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Evidence {
+    None,
+    /// A leader has an offset for each node that has stored an entry in its term. Other nodes assume their own for all.
+    HasOffset,
+    Leads,
+    IsAlive,
+    AcceptsClients,
+}
+
+impl Evidence {
+    fn of(view: &View, member: &Member) -> Evidence {
+        if member.accepts_clients {
+            Evidence::AcceptsClients
+        } else if member.alive {
+            Evidence::IsAlive
+        } else if view.leader == Some(member.id) {
+            Evidence::Leads
+        } else if member.offset > 0 {
+            Evidence::HasOffset
+        } else {
+            Evidence::None
+        }
+    }
 }
 
 impl Shard {
@@ -56,6 +85,7 @@ impl Shard {
                 offset: member.offset,
                 is_alive: member.alive,
                 accepts_clients: member.accepts_clients,
+                evidence: Evidence::of(view, member),
                 is_listed: true,
                 slots: None,
             })
@@ -190,12 +220,13 @@ impl Shard {
 }
 
 /// The slot map omits nodes that cannot serve, but never all of them: clients forget the nodes that are not listed, and
-/// could not query any node after the master has failed.
+/// could not query any node after the master has failed. It then lists those most likely to run, because node-redis waits
+/// for a connection to every listed node, and does not reload the map meanwhile.
 fn assign_slots(master: &mut ShardNode, others: &mut [ShardNode], all_masters: bool) {
-    let lists_all = !others.iter().any(|node| node.accepts_clients);
+    let strongest = others.iter().map(|node| node.evidence).max();
     let mut last = SLOTS - 1;
     for node in others.iter_mut().rev() {
-        node.is_listed = node.accepts_clients || lists_all;
+        node.is_listed = Some(node.evidence) == strongest;
         if all_masters && node.is_listed {
             node.slots = Some((last, last));
             last -= 1;

@@ -83,6 +83,35 @@ fn the_slot_map_names_replicas_even_while_all_of_them_seem_to_be_starting() {
 }
 
 #[test]
+fn the_slot_map_omits_a_failed_leader_while_the_other_node_seems_to_be_starting() {
+    // Node 1 has failed, and node 3 has restarted. Its first reply to a ping may still be missing.
+    for has_replied in [true, false] {
+        for (roles, leader, durable) in [(Roles::Leader, 2, [Some(0), Some(9)]), (Roles::Any, 3, [None; 2])] {
+            let mut node = Fixture::new(roles);
+            (node.facts.leader, node.facts.applied) = (Some(leader), 9);
+            let [failed, _, restarted] = &mut node.facts.members[..] else { panic!("not three members") };
+            (failed.alive, restarted.alive, restarted.closed) = (false, has_replied, true);
+            [failed.durable, restarted.durable] = durable;
+            node.check_slots(&[(2, 6379), (3, 6379)]);
+
+            node.topology.all_masters = true;
+            let slots = node.send("SLOTS");
+            assert!(slots.starts_with("*2|") && !slots.contains("#1"), "{slots}");
+        }
+    }
+}
+
+#[test]
+fn the_slot_map_names_all_replicas_while_all_of_them_lag() {
+    let mut node = Fixture::new(Roles::Leader);
+    node.facts.leader = Some(2);
+    for member in &mut node.facts.members {
+        (member.alive, member.durable) = (false, Some(100 * member.id));
+    }
+    node.check_slots(&[(2, 6379), (1, 6379), (3, 6379)]);
+}
+
+#[test]
 fn with_all_masters_each_serving_follower_has_one_slot() {
     let mut node = Fixture::new(Roles::Leader);
     node.topology.all_masters = true;

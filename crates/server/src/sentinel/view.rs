@@ -49,7 +49,7 @@ pub(crate) struct View {
     pub(crate) me: u64,
     /// Raft's term, which is Sentinel's epoch.
     pub(crate) epoch: u64,
-    pub(super) leader: Option<u64>,
+    pub(crate) leader: Option<u64>,
     /// All members that clients can reach, by id.
     pub(super) members: Vec<Member>,
     pub(super) master: Option<u64>,
