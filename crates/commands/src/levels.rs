@@ -130,4 +130,15 @@ levels! {
         /// The memory ceiling's error, as a script gets it, advises a backup before deletions.
         BACKUP_ADVICE;
     }
+    8 {
+        /// `RESTORE` counts a whole stream against the memory ceiling, with its groups and producers.
+        WHOLE_STREAM_GROWTH;
+        /// `XREADGROUP` counts its copies of the consumer's and the group's names against the memory ceiling.
+        COPIED_NAMES_GROWTH;
+        /// `XREADGROUP … CLAIM` does not deliver the entry with the highest possible ID as a new one again.
+        HIGHEST_ID_ONCE;
+        /// After `XSETID` has lowered a stream's last ID, `XADD … IDMP` deduplicates a message that was sent again after
+        /// its expiry, and `DUMP` omits the deduplication records that `RESTORE` would reject.
+        LOWERED_STREAM_IDS;
+    }
 }

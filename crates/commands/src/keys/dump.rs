@@ -4,7 +4,7 @@ use quorate_keyspace::{AccessClock, Millis};
 use quorate_resp::Reply;
 
 use crate::eviction::access_clock;
-use crate::rdb::{self, LoadOptions};
+use crate::rdb;
 use crate::scripting::value_steps;
 use crate::{Args, Error, EventClass, Read, Write};
 
@@ -14,7 +14,7 @@ pub(crate) fn dump(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result
         Some(entry) => {
             read.check_buffer(entry.value().heap_bytes())?;
             args.charge(value_steps(entry.value()));
-            reply.bulk(&rdb::dump(entry.value()));
+            reply.bulk(&rdb::dump_at_level(entry.value(), read.state.feature_level));
         }
         None => reply.null(),
     }
@@ -64,7 +64,8 @@ impl Options {
 pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let options = Options::parse(args)?;
     let key = &args[1];
-    let exists = write.get(key).is_some();
+    let replaced_bytes = write.get(key).map(|entry| entry.value().heap_bytes());
+    let exists = replaced_bytes.is_some();
     if exists && !options.replace {
         return Err(Error::text("BUSYKEY Target key name already exists."));
     }
@@ -77,11 +78,8 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         (at, true) => Some(Millis(at)),
         (millis, false) => Some(Millis(write.now.0.saturating_add(millis))),
     };
-    let shape = LoadOptions { seed: write.state.keyspace.seed(), settings: &write.state.settings };
-    let version_max = rdb::version_max(write.state);
-    // The value and the decompressed strings that it is built from are in memory together.
-    let bytes_max = write.state.growth_bytes_max().min(write.state.buffer_bytes_max());
-    let value = rdb::restore_up_to(version_max, bytes_max, &args[3], shape).map_err(|error| match error {
+    let restored = rdb::restore_for(write.state, &args[3], replaced_bytes.unwrap_or(0));
+    let value = restored.map_err(|error| match error {
         rdb::Error::TooLarge => Error::MemoryCeiling,
         rdb::Error::Payload => Error::text("ERR DUMP payload version or checksum are wrong"),
         _ => Error::text("ERR Bad data format"),

@@ -52,7 +52,7 @@ pub use self::read::Reader;
 pub use self::save::{FieldExpiries, length as write_length, string as write_string};
 pub use self::source::{Malformed, Source};
 pub use self::streams::RELEASED_CONSUMER;
-use crate::{Settings, State};
+use crate::{FEATURE_LEVEL_MAX, Settings, State};
 
 /// The newest RDB version that Redis and Valkey share, that of Redis 7.2.
 pub const VERSION_SHARED: u16 = 11;
@@ -120,9 +120,16 @@ pub struct LoadOptions<'a> {
 
 /// Serialises a value without loss, as `DUMP` does.
 pub fn dump(value: &Value) -> Vec<u8> {
+    dump_at_level(value, FEATURE_LEVEL_MAX)
+}
+
+/// As [`dump`], with the bytes that every node of this feature level returns: a script can store them.
+pub(crate) fn dump_at_level(value: &Value, feature_level: u32) -> Vec<u8> {
     match value {
-        Value::Stream(stream) if stream.producers().is_some() => {
-            seal_as(VERSION_PRODUCERS, streams::dump(stream, kind::STREAM_4))
+        Value::Stream(stream) if let Some(producers) = stream.producers() => {
+            let mut payload = streams::dump(stream, kind::STREAM_4);
+            streams::producer_pieces(producers, feature_level).for_each(|piece| piece.write(&mut payload));
+            seal_as(VERSION_PRODUCERS, payload)
         }
         _ => dump_with(value, FieldExpiries::Kept),
     }
@@ -163,19 +170,23 @@ fn seal_as(version: u16, mut payload: Vec<u8>) -> Vec<u8> {
 
 /// Decodes a `DUMP` payload.
 pub fn restore(payload: &[u8], shape: LoadOptions<'_>) -> Result<Value, Error> {
-    restore_up_to(u16::MAX, usize::MAX, payload, shape)
+    let mut reader = verify_payload(u16::MAX, payload).ok_or(Error::Payload)?;
+    load(reader.byte()?, &mut reader, shape)
 }
 
-/// As [`restore`], with no newer version than this, and for a value of at most `bytes_max` bytes.
-pub(crate) fn restore_up_to(
-    version_max: u16,
-    bytes_max: usize,
-    payload: &[u8],
-    shape: LoadOptions<'_>,
-) -> Result<Value, Error> {
-    let mut reader = verify_payload(version_max, payload).ok_or(Error::Payload)?.within(bytes_max);
-    let kind = reader.byte()?;
-    load(kind, &mut reader, shape)
+/// As [`restore`], within the feature level and the memory ceiling of `state`. `replaced_bytes` is the size of the
+/// value that the result replaces.
+pub(crate) fn restore_for(state: &State, payload: &[u8], replaced_bytes: usize) -> Result<Value, Error> {
+    let reader = verify_payload(version_max(state), payload).ok_or(Error::Payload)?;
+    let room = state.growth_bytes_max();
+    // The value and the decompressed strings that it is built from are in memory together.
+    let mut reader = reader.within(room.min(state.buffer_bytes_max()));
+    if state.feature_level >= State::WHOLE_STREAM_GROWTH {
+        // The replaced value is freed only afterwards, so both must fit in the free memory meanwhile.
+        let credit = replaced_bytes.min(state.free_bytes().saturating_sub(room));
+        reader = reader.with_stream_within(room + credit);
+    }
+    load(reader.byte()?, &mut reader, LoadOptions { seed: state.keyspace.seed(), settings: &state.settings })
 }
 
 /// Returns the newest payload version that every node accepts. Only the types really matter, but a payload that an

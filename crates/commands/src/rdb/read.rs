@@ -17,6 +17,8 @@ pub struct Reader<'a> {
     /// The remaining allowance for decompressed bytes.
     decompressed_bytes_left: u64,
     budget: Budget,
+    /// The budget of a whole stream. It is not built from temporary buffers, so it can be larger than `budget`.
+    stream_budget: Budget,
     /// Whether a compressed string was rejected because of the budget.
     is_over_budget: bool,
 }
@@ -29,6 +31,11 @@ impl Budget {
     pub(super) fn check(self, bytes: usize) -> Result<(), Error> {
         if bytes <= self.0 { Ok(()) } else { Err(Error::TooLarge) }
     }
+
+    /// Returns what is left after `bytes`.
+    pub(super) fn after(self, bytes: usize) -> Result<Budget, Error> {
+        self.0.checked_sub(bytes).map(Budget).ok_or(Error::TooLarge)
+    }
 }
 
 impl<'a> Reader<'a> {
@@ -40,7 +47,14 @@ impl<'a> Reader<'a> {
     /// A reader of bytes from a payload or a file of this version.
     pub fn of_version(bytes: &'a [u8], version: u16) -> Reader<'a> {
         let (decompressed_bytes_left, budget) = (DECOMPRESSED_BYTES_MAX, Budget(usize::MAX));
-        Reader { rest: bytes, version, decompressed_bytes_left, budget, is_over_budget: false }
+        Reader {
+            rest: bytes,
+            version,
+            decompressed_bytes_left,
+            budget,
+            stream_budget: budget,
+            is_over_budget: false,
+        }
     }
 
     /// The same reader, for a value of at most this many bytes.
@@ -48,8 +62,17 @@ impl<'a> Reader<'a> {
         Reader { budget: Budget(bytes_max), ..self }
     }
 
+    /// The same reader, for a stream of at most this many bytes.
+    pub(super) fn with_stream_within(self, bytes_max: usize) -> Reader<'a> {
+        Reader { stream_budget: Budget(bytes_max), ..self }
+    }
+
     pub(super) fn budget(&self) -> Budget {
         self.budget
+    }
+
+    pub(super) fn stream_budget(&self) -> Budget {
+        self.stream_budget
     }
 
     /// Returns the dialect of the payload's version.

@@ -18,18 +18,23 @@ use std::iter::once;
 
 use quorate_keyspace::{
     Blob, Consumer, Group, Millis, Producer, ProducerMessage, ProducerRetention, Producers, StreamBuilder,
-    StreamEntries, StreamId, StreamValue,
+    StreamEntries, StreamId, StreamValue, TreeItem as _,
 };
 
 use super::kind::{STREAM, STREAM_3, STREAM_4, STREAM_5};
+use super::read::Budget;
 use super::save::{Piece, Pieces};
 use super::{Error, Reader, Source};
+use crate::State;
 
 /// The encoding of an unknown `entries_read`.
 const UNKNOWN: u64 = u64::MAX;
 
 /// The consumer that is assigned ownerless pending entries, so that `XCLAIM` and `XAUTOCLAIM` can find them.
 pub const RELEASED_CONSUMER: &[u8] = b"";
+
+/// The memory of a pending entry until its consumer is read. It takes more afterwards.
+const UNOWNED_BYTES: usize = 64;
 
 const CORRUPT: Error = Error::Corrupt("a stream");
 
@@ -41,6 +46,7 @@ pub(super) fn load(kind: u8, reader: &mut Reader<'_>) -> Result<StreamValue, Err
         let id = <[u8; 16]>::try_from(&*id).map_err(|_| CORRUPT)?;
         let data = reader.string()?.into_owned();
         builder.block(StreamId::from_bytes(id), data).ok_or(CORRUPT)?;
+        reader.stream_budget().check(builder.heap_bytes())?;
     }
     let len = reader.length()?;
     let last_id = id(reader)?;
@@ -54,7 +60,8 @@ pub(super) fn load(kind: u8, reader: &mut Reader<'_>) -> Result<StreamValue, Err
     builder.ids(last_id, max_deleted_id, added);
     let mut stream = builder.finish().filter(|stream| stream.entries().len() as u64 == len).ok_or(CORRUPT)?;
     for _ in 0..reader.length()? {
-        let group = group(kind, reader, stream.entries())?;
+        let budget = reader.stream_budget().after(stream.heap_bytes())?;
+        let group = group(kind, reader, stream.entries(), budget)?;
         if !stream.add_group(group) {
             return Err(Error::Corrupt("a stream with a duplicate consumer group"));
         }
@@ -62,6 +69,7 @@ pub(super) fn load(kind: u8, reader: &mut Reader<'_>) -> Result<StreamValue, Err
     if kind >= STREAM_4 {
         producers(&mut stream, reader)?;
     }
+    reader.stream_budget().check(stream.heap_bytes())?;
     Ok(stream)
 }
 
@@ -81,11 +89,12 @@ fn producers(stream: &mut StreamValue, reader: &mut Reader<'_>) -> Result<(), Er
     if memory == ProducerRetention::default() && added == 0 && duplicates == 0 && known.is_empty() {
         return Ok(());
     }
-    let mut producers = Producers::new(memory, added, duplicates);
+    *stream.producers_mut() = Producers::new(memory, added, duplicates);
+    let budget = reader.stream_budget().after(size_of_val(&known[..]))?;
     for (producer, message) in known {
-        producers.restore(&producer, message).ok_or(Error::Corrupt("a stream producer"))?;
+        stream.producers_mut().restore(&producer, message).ok_or(Error::Corrupt("a stream producer"))?;
+        budget.check(stream.heap_bytes())?;
     }
-    *stream.producers_mut() = producers;
     Ok(())
 }
 
@@ -93,7 +102,7 @@ fn id(reader: &mut Reader<'_>) -> Result<StreamId, Error> {
     Ok(StreamId::new(reader.length()?, reader.length()?))
 }
 
-fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<Group, Error> {
+fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries, budget: Budget) -> Result<Group, Error> {
     let name = reader.string()?;
     let last_id = id(reader)?;
     let read = match kind {
@@ -108,6 +117,7 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<G
         if unowned.insert(id, pending).is_some() {
             return Err(CORRUPT);
         }
+        budget.check(UNOWNED_BYTES * unowned.len())?;
     }
     for _ in 0..reader.length()? {
         let name = reader.string()?;
@@ -123,6 +133,7 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<G
             let (delivered, deliveries) = unowned.remove(&id).ok_or(CORRUPT)?;
             group.assign(id, &name, delivered, deliveries);
         }
+        budget.check(group.weight() + UNOWNED_BYTES * unowned.len())?;
     }
     let released = if kind >= STREAM_5 { reader.length()? } else { 0 };
     for i in 0..released {
@@ -137,14 +148,14 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<G
     if unowned.is_empty() { Ok(group) } else { Err(CORRUPT) }
 }
 
-/// Encodes a stream after its type byte, which is 15, 19 or, for one that has producers, 26.
+/// Encodes a stream after its type byte, which is 15, 19 or 26. For type 26, [`producer_pieces`] must follow.
 pub(super) fn dump(stream: &StreamValue, kind: u8) -> Vec<u8> {
     let mut payload = vec![kind];
     pieces(stream, kind).for_each(|piece| piece.write(&mut payload));
     payload
 }
 
-/// Returns the pieces of a stream without its type.
+/// Returns the pieces of a stream without its type and its producers.
 pub(super) fn pieces(stream: &StreamValue, kind: u8) -> Pieces<'_> {
     let entries = stream.entries();
     let blocks = entries
@@ -158,8 +169,7 @@ pub(super) fn pieces(stream: &StreamValue, kind: u8) -> Pieces<'_> {
     }
     ids.push(Piece::count(stream.groups().len()));
     let groups = stream.groups().flat_map(move |group| group_pieces(group, kind));
-    let producers = stream.producers().filter(|_| kind >= STREAM_4).into_iter().flat_map(producer_pieces);
-    Box::new(once(Piece::count(entries.blocks())).chain(blocks).chain(ids).chain(groups).chain(producers))
+    Box::new(once(Piece::count(entries.blocks())).chain(blocks).chain(ids).chain(groups))
 }
 
 fn id_pieces<'a>(id: StreamId) -> [Piece<'a>; 2] {
@@ -191,23 +201,29 @@ fn group_pieces(group: &Group, kind: u8) -> Pieces<'_> {
 
 /// Omits the messages that `RESTORE` would reject. They exist only after `XSETID` has lowered the last id, and either
 /// have expired or refer to a trimmed entry.
-fn restorable_messages(producer: &Producer) -> impl ExactSizeIterator<Item = &ProducerMessage> {
+fn restorable_messages(producer: &Producer) -> Vec<&ProducerMessage> {
     let (mut kept, mut ids) = (Vec::<&ProducerMessage>::new(), BTreeSet::<&[u8]>::new());
     for message in Vec::from_iter(producer.messages()).into_iter().rev() {
         if ids.insert(&message.id) && kept.last().is_none_or(|newer| message.entry < newer.entry) {
             kept.push(message);
         }
     }
-    kept.into_iter().rev()
+    kept.reverse();
+    kept
 }
 
-fn producer_pieces(producers: &Producers) -> Pieces<'_> {
+/// Returns the pieces that end a stream of type 26.
+pub(super) fn producer_pieces(producers: &Producers, feature_level: u32) -> Pieces<'_> {
     let ProducerRetention { seconds, messages_max } = producers.retention();
-    let known = producers.iter().flat_map(|producer| {
-        let messages = restorable_messages(producer);
+    let known = producers.iter().flat_map(move |producer| {
+        let messages = match feature_level {
+            State::LOWERED_STREAM_IDS.. => restorable_messages(producer),
+            _ => producer.messages().collect(),
+        };
         let head = [Piece::String(producer.name()), Piece::count(messages.len())];
-        let messages =
-            messages.flat_map(|message| once(Piece::String(&message.id)).chain(id_pieces(message.entry)));
+        let messages = messages
+            .into_iter()
+            .flat_map(|message| once(Piece::String(&message.id)).chain(id_pieces(message.entry)));
         head.into_iter().chain(messages)
     });
     let head = [Piece::Length(seconds), Piece::Length(messages_max), Piece::count(producers.iter().len())];

@@ -255,7 +255,7 @@ fn errors_name_their_cause() {
         [(State::NEWER_PAYLOADS, None), (State::NEWER_PAYLOADS - 1, Some(Error::Payload))]
     {
         state.feature_level = level;
-        let restored = restore_up_to(version_max(&state), usize::MAX, &newer, load_options(&settings));
+        let restored = restore_for(&state, &newer, 0);
         assert_eq!(restored.err(), expected, "level {level}");
     }
     assert_eq!(restore(b"short", load_options(&settings)).err(), Some(Error::Payload));

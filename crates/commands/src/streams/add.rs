@@ -1,7 +1,8 @@
 //! `XADD`, and the trimming options that it shares with `XTRIM`.
 
 use quorate_keyspace::{
-    DbIndex, ENTRY_BYTES_MAX, End, Place, Scope, StreamEntries, StreamId, StreamValue, Trim, TrimTo, Value,
+    DbIndex, ENTRY_BYTES_MAX, End, Place, Producers, Scope, StreamEntries, StreamId, StreamValue, Trim,
+    TrimTo, Value,
 };
 use quorate_resp::Reply;
 
@@ -154,8 +155,10 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         return Ok(());
     }
     let message = options.idempotency.map(|idempotency| (idempotency.producer, idempotency.message(pairs)));
+    let is_legacy = write.state.feature_level < State::LOWERED_STREAM_IDS;
+    let find = if is_legacy { Producers::find_legacy } else { Producers::find };
     if let Some((producer, message)) = &message
-        && let Some(known) = stream.and_then(|stream| stream.producers()?.find(producer, message, write.now))
+        && let Some(known) = stream.and_then(|stream| find(stream.producers()?, producer, message, write.now))
     {
         write.edit_stream_metadata(key, Scope::Value, |stream| stream.producers_mut().record_duplicate());
         write_id(known, reply);
@@ -168,10 +171,11 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     }
     let limits = write.stream_limits();
     let now = write.now;
+    let record = if is_legacy { Producers::record_legacy } else { Producers::record };
     write.edit_or_create_stream(key, Scope::At(Place::End(End::Tail)), |stream| {
         stream.entries_mut().append(id, pairs, limits);
         if let Some((producer, message)) = &message {
-            stream.producers_mut().record(producer, message, id, now);
+            record(stream.producers_mut(), producer, message, id, now);
         }
     });
     write.notify(EventClass::Stream, "xadd", key);

@@ -295,12 +295,13 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
     if let Some(millis) = options.block_millis {
         write.declare_blocking(millis);
     }
-    let now = write.now;
+    let (now, feature_level) = (write.now, write.state.feature_level);
     let mut streams = StreamsReply::begin(reply);
     for (key, requested) in wanted {
         write.ensure_consumer(key, group, consumer);
         let Options { no_ack, claim, .. } = options;
-        let delivery = ConsumerRead { consumer, now, count_max: options.count_max(), no_ack, claim };
+        let delivery =
+            ConsumerRead { consumer, now, count_max: options.count_max(), no_ack, claim, feature_level };
         let count = options.count_max();
         let place = match requested {
             Wanted::New if claim.is_some() => Place::Pending { group, ids: &[StreamId::MIN], count },
@@ -359,24 +360,42 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
     Ok(())
 }
 
-/// Rejects an `XREADGROUP` whose new pending entries would pass the memory ceiling, or whose reply would be too large.
+/// Rejects an `XREADGROUP` whose new pending entries or copied names would pass the memory ceiling, or whose reply would
+/// be too large.
 fn check_memory(write: &Write<'_>, options: &Options<'_>, wanted: &[(&&[u8], Wanted)]) -> Result<(), Error> {
     /// The overhead of an entry in the pending list, and in the reply.
     const ENTRY_BYTES: usize = 70;
-    let (name, _) = options.group.expect("the caller has validated the stream and group");
-    let (mut count, mut field_bytes) = (0_usize, 0_usize);
-    for (key, _) in wanted.iter().filter(|(_, range)| matches!(range, Wanted::New)) {
+    let (name, consumer) = options.group.expect("the caller has validated the stream and group");
+    let (mut count, mut field_bytes, mut name_bytes) = (0_usize, 0_usize, 0_usize);
+    for (key, requested) in wanted {
         let Some(stream) = write.stream(key)? else { continue };
         let (Some(group), entries) = (stream.group(name), stream.entries()) else { continue };
-        let start = group.last_id().next().unwrap_or(StreamId::MAX);
+        if group.consumer(consumer).is_none() {
+            name_bytes += consumer.len();
+        }
+        if !matches!(requested, Wanted::New) {
+            continue;
+        }
+        let Some(start) = first_new_id(group, write.state.feature_level) else { continue };
         let new = entries.range(start, StreamId::MAX).take(options.count_max()).count();
         count += new;
         if new > 0 {
             field_bytes += crate::ceiling::proportional_bytes(entries.data_bytes(), new, entries.len());
+            // A pending delivery has both names.
+            name_bytes += options.block_millis.map_or(0, |_| name.len() + consumer.len());
         }
         write.state.check_buffer(field_bytes + count * ENTRY_BYTES)?;
     }
+    // Names of ordinary size pass even beyond the overdraft, so that a new consumer can start there.
+    if write.state.feature_level >= State::COPIED_NAMES_GROWTH {
+        write.state.check_growth(name_bytes).or_else(|_| write.state.check_overdraft(name_bytes))?;
+    }
     if count == 0 || options.no_ack { Ok(()) } else { write.state.check_overdraft(count * ENTRY_BYTES) }
+}
+
+/// Returns the lowest ID that is new to the group, if it has not reached the highest possible one.
+fn first_new_id(group: &quorate_keyspace::Group, feature_level: u32) -> Option<StreamId> {
+    group.last_id().next().or((feature_level < State::HIGHEST_ID_ONCE).then_some(StreamId::MAX))
 }
 
 /// The parameters for delivering entries to a consumer.
@@ -386,6 +405,7 @@ struct ConsumerRead<'a> {
     count_max: usize,
     no_ack: bool,
     claim: Option<i64>,
+    feature_level: u32,
 }
 
 impl ConsumerRead<'_> {
@@ -417,8 +437,8 @@ impl ConsumerRead<'_> {
             group.assign(pending.id, self.consumer, self.now, pending.deliveries.wrapping_add(1));
         }
         let mut written = 0;
-        let start = group.last_id().next().unwrap_or(StreamId::MAX);
-        for entry in entries.range(start, StreamId::MAX).take(self.count_max - idle.len()) {
+        let new = first_new_id(group, self.feature_level).map(|start| entries.range(start, StreamId::MAX));
+        for entry in new.into_iter().flatten().take(self.count_max - idle.len()) {
             group.advance(entries, entry.id());
             write_entry_with_delivery(&entry, self.claim.map(|_| (0, 0)), reply);
             written += 1;

@@ -34,6 +34,11 @@ impl StreamBuilder {
         Some(())
     }
 
+    /// Returns the estimated memory use of the stream so far.
+    pub fn heap_bytes(&self) -> usize {
+        self.stream.heap_bytes()
+    }
+
     /// Sets the last id, the largest that was deleted, and how many entries were ever added.
     pub fn ids(&mut self, last_id: StreamId, max_deleted_id: StreamId, added: u64) {
         self.stream.entries =

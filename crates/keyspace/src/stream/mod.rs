@@ -150,7 +150,8 @@ impl StreamValue {
         self.entries.blocks() + (self.groups.weight() + self.producers_bytes()) / BYTES_PER_ALLOCATION
     }
 
-    pub(crate) fn heap_bytes(&self) -> usize {
+    /// Returns the estimated memory use, with its groups and producers.
+    pub fn heap_bytes(&self) -> usize {
         HEAD_BYTES
             + BLOCK_BYTES * self.entries.blocks()
             + self.entries.data_bytes

@@ -1,7 +1,7 @@
 //! Deduplication for idempotent stream producers (`XADD … IDMP`): a map from message ids to entry ids.
 //!
 //! The caller derives a message id if the producer gives none. Each producer's most recent messages are retained, up to
-//! a count and an age. A message's age comes from its entry id. Both trees of a producer hold the same messages.
+//! a count and an age. A message's age comes from its entry id. Both trees of a producer hold the same message ids.
 //!
 //! `XSETID` can lower the entry ids. An expired message can then stay behind a live one, and its id can arrive again.
 //! `RESTORE` can set the counters and limits to any value.
@@ -51,6 +51,8 @@ pub struct Producer {
     by_entry: CowTree<ProducerMessage>,
     /// By their own ids; of equal ones, the newest is first.
     by_id: CowTree<ProducerMessage>,
+    /// Whether [`Dropped::Newest`] has left an outdated record in `by_id`. A snapshot has only `by_entry`.
+    is_index_stale: bool,
 }
 
 /// A message that became an entry.
@@ -60,6 +62,13 @@ pub struct ProducerMessage {
     pub id: Blob,
     /// The entry, which may be gone from the stream.
     pub entry: StreamId,
+}
+
+/// Which of a message's records lookups lose when its oldest record is dropped.
+#[derive(Clone, Copy)]
+enum Dropped {
+    Oldest,
+    Newest,
 }
 
 /// A producer and its share of the tree.
@@ -86,7 +95,12 @@ impl TreeItem for Producer {
 
 impl Producer {
     fn new(name: &[u8]) -> Producer {
-        Producer { name: Blob::shared(name), by_entry: CowTree::new(), by_id: CowTree::new() }
+        Producer {
+            name: Blob::shared(name),
+            by_entry: CowTree::new(),
+            by_id: CowTree::new(),
+            is_index_stale: false,
+        }
     }
 
     /// Its name.
@@ -104,6 +118,13 @@ impl Producer {
     }
 
     fn find(&self, id: &[u8]) -> Option<StreamId> {
+        if self.is_index_stale {
+            return self.by_entry.iter().rfind(|message| *message.id == *id).map(|message| message.entry);
+        }
+        self.find_in_index(id)
+    }
+
+    fn find_in_index(&self, id: &[u8]) -> Option<StreamId> {
         self.by_id.get(self.lower_bound(id)).filter(|message| *message.id == *id).map(|message| message.entry)
     }
 
@@ -117,17 +138,20 @@ impl Producer {
         self.by_entry.push_back(message);
     }
 
-    fn remove_oldest(&mut self) {
-        if let Some(oldest) = self.by_entry.pop_front() {
-            self.by_id.remove(self.by_id.partition_point(|message| *message.id <= *oldest.id) - 1);
-        }
+    fn remove_oldest(&mut self, dropped: Dropped) {
+        let Some(oldest) = self.by_entry.pop_front() else { return };
+        let removed = self.by_id.remove(match dropped {
+            Dropped::Oldest => self.by_id.partition_point(|message| *message.id <= *oldest.id) - 1,
+            Dropped::Newest => self.lower_bound(&oldest.id),
+        });
+        self.is_index_stale |= removed.is_some_and(|removed| removed.entry != oldest.entry);
     }
 
     /// Drops the expired messages, and returns their number.
-    fn remove_expired(&mut self, retention: ProducerRetention, now: Millis) -> usize {
+    fn remove_expired(&mut self, retention: ProducerRetention, now: Millis, dropped: Dropped) -> usize {
         let before = self.by_entry.len();
         while self.by_entry.first().is_some_and(|message| retention.is_expired(message.entry, now)) {
-            self.remove_oldest();
+            self.remove_oldest(dropped);
         }
         before - self.by_entry.len()
     }
@@ -186,8 +210,12 @@ impl Producers {
 
     /// Returns the entry id of a message, if it is retained.
     pub fn find(&self, producer: &[u8], id: &[u8], now: Millis) -> Option<StreamId> {
-        let found = self.0.producers.get(self.lower_bound(producer)).filter(|found| *found.name == *producer);
-        found.and_then(|found| found.find(id)).filter(|entry| !self.0.retention.is_expired(*entry, now))
+        self.producer(producer)?.find(id).filter(|entry| !self.0.retention.is_expired(*entry, now))
+    }
+
+    /// As [`Producers::find`] in version 0.5.0 and earlier: it misses the messages that [`Producers::record_legacy`] loses.
+    pub fn find_legacy(&self, producer: &[u8], id: &[u8], now: Millis) -> Option<StreamId> {
+        self.producer(producer)?.find_in_index(id).filter(|entry| !self.0.retention.is_expired(*entry, now))
     }
 
     /// Counts a duplicate message.
@@ -197,12 +225,24 @@ impl Producers {
 
     /// Records a message whose entry is now the last in the stream, and drops messages beyond the retention limits.
     pub fn record(&mut self, producer: &[u8], id: &[u8], entry: StreamId, now: Millis) {
+        self.record_with(producer, id, entry, now, Dropped::Oldest);
+    }
+
+    /// As [`Producers::record`] in version 0.5.0 and earlier, for a cluster that can have such nodes: it loses a
+    /// message that is retained twice when it drops the expired record.
+    pub fn record_legacy(&mut self, producer: &[u8], id: &[u8], entry: StreamId, now: Millis) {
+        self.record_with(producer, id, entry, now, Dropped::Newest);
+    }
+
+    fn record_with(&mut self, producer: &[u8], id: &[u8], entry: StreamId, now: Millis, dropped: Dropped) {
         let retention = self.0.retention;
         self.change(producer, |producer| {
-            producer.remove_expired(retention, now);
-            producer.push(ProducerMessage { id: Blob::shared(id), entry });
-            while producer.by_entry.len() as u64 > retention.messages_max {
-                producer.remove_oldest();
+            producer.remove_expired(retention, now, dropped);
+            while producer.by_entry.len() as u64 >= retention.messages_max.max(1) {
+                producer.remove_oldest(dropped);
+            }
+            if retention.messages_max > 0 {
+                producer.push(ProducerMessage { id: Blob::shared(id), entry });
             }
         });
         let state = Arc::make_mut(&mut self.0);
@@ -214,7 +254,7 @@ impl Producers {
             let (forgotten, is_idle) = state
                 .producers
                 .update(at, |producer| {
-                    (producer.remove_expired(retention, now), producer.by_entry.is_empty())
+                    (producer.remove_expired(retention, now, dropped), producer.by_entry.is_empty())
                 })
                 .unwrap_or_default();
             state.retained -= forgotten;
@@ -243,6 +283,10 @@ impl Producers {
     /// Restores a message from a snapshot, which can have any order that [`Producers::record`] was called in.
     pub(super) fn push(&mut self, producer: &[u8], message: ProducerMessage) {
         self.change(producer, |producer| producer.push(message));
+    }
+
+    fn producer(&self, name: &[u8]) -> Option<&Producer> {
+        self.0.producers.get(self.lower_bound(name)).filter(|found| *found.name == *name)
     }
 
     fn lower_bound(&self, name: &[u8]) -> usize {
@@ -285,7 +329,7 @@ impl Compact for State {
 
 impl Compact for Producer {
     fn compact(&mut self, step: &mut Step<'_>) -> Progress {
-        let Producer { name, by_entry, by_id } = self;
+        let Producer { name, by_entry, by_id, is_index_stale: _ } = self;
         step.part(0, |step| {
             by_entry.compact_with(step, |ProducerMessage { id, entry: _ }, step| {
                 id.compact_with_twin(step, |id| {
