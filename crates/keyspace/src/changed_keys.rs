@@ -3,6 +3,11 @@
 //! The records are not part of snapshots, and no reply depends on them. While disabled, they cost a flag check per
 //! change.
 
+use std::collections::BTreeSet;
+use std::mem;
+
+/// Duplicates are removed from the records once the keys take this much, or twice as much as after the last removal.
+const DUPLICATE_BYTES_MAX: usize = 8 << 20;
 /// The most keys that tracking records individually. Beyond that, all keys count as changed.
 const KEYS_MAX: usize = 4096;
 
@@ -15,13 +20,22 @@ pub struct Changes {
     pub keys: Vec<Box<[u8]>>,
 }
 
+/// [`Changes`] that are being recorded. A script can write one long key thousands of times.
+#[derive(Debug, Default)]
+struct Records {
+    changes: Changes,
+    /// The length of all keys, now and after duplicates were last removed.
+    bytes: usize,
+    distinct_bytes: usize,
+}
+
 /// The changed keys of one database. Tracking and the replica feed take theirs independently.
 #[derive(Debug, Default)]
 pub(crate) struct ChangedKeys {
     is_tracking: bool,
-    tracked: Changes,
+    tracked: Records,
     is_feeding: bool,
-    feed: Changes,
+    feed: Records,
     /// See [`crate::Keyspace::flushed_keys`].
     pub(crate) flushed_keys: u64,
 }
@@ -29,8 +43,8 @@ pub(crate) struct ChangedKeys {
 /// The records of a [`ChangedKeys`] from before a journal began.
 #[derive(Debug)]
 pub(crate) struct SavedChanges {
-    tracked: Changes,
-    feed: Changes,
+    tracked: Records,
+    feed: Records,
     flushed_keys: u64,
 }
 
@@ -54,44 +68,82 @@ impl Changes {
     }
 }
 
+impl Records {
+    fn all() -> Records {
+        Records { changes: Changes { all: true, keys: Vec::new() }, ..Records::default() }
+    }
+
+    fn push(&mut self, key: &[u8]) {
+        if !self.changes.all {
+            self.changes.keys.push(key.into());
+            self.grow(key.len());
+        }
+    }
+
+    fn append(&mut self, mut later: Records) {
+        if self.changes.all || later.changes.all {
+            *self = Records::all();
+        } else {
+            self.changes.keys.append(&mut later.changes.keys);
+            self.grow(later.bytes);
+        }
+    }
+
+    fn grow(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        if self.bytes > DUPLICATE_BYTES_MAX.max(2 * self.distinct_bytes) {
+            self.remove_duplicates();
+        }
+    }
+
+    /// Keeps the first record of each key.
+    fn remove_duplicates(&mut self) {
+        let mut seen = BTreeSet::new();
+        let mut is_first = Vec::from_iter(self.changes.keys.iter().map(|key| seen.insert(key))).into_iter();
+        self.changes.keys.retain(|_| is_first.next() == Some(true));
+        self.distinct_bytes = self.changes.keys.iter().map(|key| key.len()).sum();
+        self.bytes = self.distinct_bytes;
+    }
+}
+
 impl ChangedKeys {
     /// Enables or disables recording for tracking, and clears its records.
     pub(crate) fn set_tracking(&mut self, on: bool) {
         self.is_tracking = on;
-        self.tracked = Changes::default();
+        self.tracked = Records::default();
     }
 
     /// Like [`ChangedKeys::set_tracking`], for the replica feed.
     pub(crate) fn set_feeding(&mut self, on: bool) {
         self.is_feeding = on;
-        self.feed = Changes::default();
+        self.feed = Records::default();
     }
 
     #[inline]
     pub(crate) fn record(&mut self, key: &[u8]) {
-        if self.is_tracking && !self.tracked.all {
-            self.tracked.keys.push(key.into());
-            self.tracked.enforce_limit();
+        if self.is_tracking {
+            self.tracked.push(key);
+            self.tracked.changes.enforce_limit();
         }
-        // Needs no limit: the feed's changes are taken after every entry.
-        if self.is_feeding && !self.feed.all {
-            self.feed.keys.push(key.into());
+        // Needs no limit on the count: the feed's changes are taken after every entry.
+        if self.is_feeding {
+            self.feed.push(key);
         }
     }
 
     pub(crate) fn record_all(&mut self) {
         if self.is_tracking {
-            self.tracked.all = true;
-            self.tracked.enforce_limit();
+            self.tracked = Records::all();
         }
         if self.is_feeding {
-            self.feed = Changes { all: true, keys: Vec::new() };
+            self.feed = Records::all();
         }
     }
 
     /// Takes all records out, so that later ones can be discarded separately.
     pub(crate) fn save(&mut self) -> SavedChanges {
-        SavedChanges { tracked: self.take_tracked(), feed: self.take_feed(), flushed_keys: self.flushed_keys }
+        let (tracked, feed) = (mem::take(&mut self.tracked), mem::take(&mut self.feed));
+        SavedChanges { tracked, feed, flushed_keys: self.flushed_keys }
     }
 
     /// Replaces the current records with earlier ones.
@@ -101,22 +153,19 @@ impl ChangedKeys {
 
     /// Puts earlier records in front of the current ones.
     pub(crate) fn prepend(&mut self, earlier: SavedChanges) {
-        let SavedChanges { tracked, mut feed, flushed_keys } = self.save();
+        let SavedChanges { tracked, feed, flushed_keys } = self.save();
         self.restore(SavedChanges { flushed_keys, ..earlier });
-        self.tracked.merge(tracked);
-        if self.feed.all || feed.all {
-            self.feed = Changes { all: true, keys: Vec::new() };
-        } else {
-            self.feed.keys.append(&mut feed.keys);
-        }
+        self.tracked.append(tracked);
+        self.tracked.changes.enforce_limit();
+        self.feed.append(feed);
     }
 
     pub(crate) fn take_feed(&mut self) -> Changes {
-        std::mem::take(&mut self.feed)
+        mem::take(&mut self.feed).changes
     }
 
     pub(crate) fn take_tracked(&mut self) -> Changes {
-        std::mem::take(&mut self.tracked)
+        mem::take(&mut self.tracked).changes
     }
 }
 
