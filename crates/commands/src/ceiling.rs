@@ -218,6 +218,12 @@ impl State {
         if after <= limits.overdraft || is_evicting() { Ok(()) } else { Err(Error::MemoryCeiling) }
     }
 
+    /// Rejects growth that is neither ordinary nor within the overdraft, for commands whose bookkeeping is usually small
+    /// and must work at the ceiling.
+    pub(crate) fn check_bookkeeping(&self, bytes: usize) -> Result<(), Error> {
+        self.check_growth(bytes).or_else(|_| self.check_buffer(bytes).and(self.check_overdraft(bytes)))
+    }
+
     /// Values that a running script deletes stay allocated until it ends, because it may be rolled back.
     fn occupied_bytes(&self) -> usize {
         self.used_bytes() + self.keyspace.journal_bytes() + self.scripts_bytes()
@@ -225,7 +231,9 @@ impl State {
 
     /// The size of the cached scripts and of the libraries.
     pub fn scripts_bytes(&self) -> usize {
-        self.scripts.scripts_bytes() + self.scripts.libraries_bytes()
+        let counts_functions = self.feature_level >= State::FUNCTIONS_GROWTH;
+        let functions_bytes = if counts_functions { self.scripts.registered_bytes() } else { 0 };
+        self.scripts.scripts_bytes() + self.scripts.libraries_bytes() + functions_bytes
     }
 }
 

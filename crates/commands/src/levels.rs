@@ -135,6 +135,14 @@ levels! {
         WHOLE_STREAM_GROWTH;
         /// `XREADGROUP` counts its copies of the consumer's and the group's names against the memory ceiling.
         COPIED_NAMES_GROWTH;
+        /// A blocked `XREADGROUP … CLAIM` checks the size of its reply for repeated keys.
+        REPEATED_CLAIMS_BUFFER;
+        /// The keys of a request that blocks count against the memory ceiling.
+        BLOCKED_KEYS_GROWTH;
+        /// The names and descriptions of functions count against the memory ceiling.
+        FUNCTIONS_GROWTH;
+        /// `ACL SETUSER` checks that its selectors fit in memory before it builds them.
+        SELECTORS_BUFFER;
         /// `XREADGROUP … CLAIM` does not deliver the entry with the highest possible ID as a new one again.
         HIGHEST_ID_ONCE;
         /// After `XSETID` has lowered a stream's last ID, `XADD … IDMP` deduplicates a message that was sent again after

@@ -1,12 +1,15 @@
-//! A snapshot under heavy writes, and a small edit of a huge string, must not hold a second copy of the data.
+//! Needless copies: of the data by a snapshot under heavy writes, and of values, keys and names by commands.
 
 use std::fs;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_commands::State;
+use quorate_commands::{
+    Args, BlockContext, EventClasses, Events, State, WriteContext, resolve, write_or_block,
+};
 use quorate_conformance::measured::Measured;
-use quorate_keyspace::{DbIndex, JournalCharge, Rng, Value, Version};
-use tikv_jemalloc_ctl::{Access, AsName, opt};
+use quorate_keyspace::{DbIndex, JournalCharge, ListBuilder, ListLimit, Rng, Value, Version};
+use quorate_resp::Reply;
+use tikv_jemalloc_ctl::{Access, AsName, opt, thread};
 
 use self::allocator::held_bytes;
 
@@ -151,4 +154,56 @@ fn the_journal_counts_the_whole_string_only_for_older_nodes() {
         node.state.keyspace.roll_back();
         assert_eq!((node.state.digest(), node.state.used_bytes()), before);
     }
+}
+
+#[test]
+fn the_functions_of_a_library_share_its_name() {
+    let _turn = take_turn();
+    let name = "n".repeat(MIB / 4);
+    let code =
+        format!("#!lua name={name}\nfor i = 1, 400 do redis.register_function('f' .. i, function() end) end");
+    let (mut node, before) = (Measured::new(), held_bytes());
+    node.run(&[b"FUNCTION", b"LOAD", code.as_bytes()]);
+    let held = held_bytes() - before;
+    assert!(held < 8 * MIB as i64, "{held} bytes");
+}
+
+#[test]
+fn the_records_of_changed_keys_do_not_grow_with_each_write_to_a_long_key() {
+    let _turn = take_turn();
+    let script = b"for i = 1, ARGV[1] do redis.call('INCR', KEYS[1 + i % 2]) end";
+    let keys = [b'a', b'b'].map(|byte| vec![byte; MIB]);
+    // The records of several scripts add up, as in a transaction.
+    for (scripts, writes) in [(1, "100"), (25, "4")] {
+        let (mut node, before) = (Measured::new(), held_bytes());
+        node.state.keyspace.track_changes(true);
+        node.state.keyspace.feed_changes(true);
+        (0..scripts).for_each(|_| node.run(&[b"EVAL", script, b"2", &keys[0], &keys[1], writes.as_bytes()]));
+        let held = held_bytes() - before;
+        assert!(held < 48 * MIB as i64, "{scripts} scripts: {held} bytes");
+        for changes in
+            [node.state.keyspace.take_changes(), node.state.keyspace.take_feed_changes().remove(0).1]
+        {
+            assert!(keys.iter().all(|key| changes.keys.iter().any(|changed| **changed == **key)));
+        }
+    }
+}
+
+#[test]
+fn a_pop_too_large_for_a_pending_delivery_is_not_copied() {
+    let _turn = take_turn();
+    const ELEMENTS: usize = 2_200_000;
+    let mut state = Measured::new().state;
+    let mut list = ListBuilder::new(ListLimit::from_setting(-2));
+    (0..ELEMENTS).for_each(|_| list.push(b"1"));
+    state.keyspace.db_mut(DbIndex::ZERO).set(b"list", Value::list(list.finish()), None, Version(1));
+    let args = Args::new(&[b"BLMPOP", b"0", b"1", b"list", b"LEFT", b"COUNT", b"100000000"]);
+    let (rng, events) = (&mut Rng::from_u64(1), &mut Events::new(EventClasses::NONE));
+    let context = WriteContext::new(Measured::NOW, Version(2), rng, events);
+    let wait = Some(BlockContext { node: 1, incarnation: 1, deadline: None });
+    let allocated = || thread::allocatedp::read().expect("the allocator counts").get() as usize;
+    let before = allocated();
+    write_or_block(&mut state, context, wait, resolve(args).expect("valid"), args, &mut Reply::discarding());
+    assert!(state.keyspace.db(DbIndex::ZERO).get(b"list", Measured::NOW).is_none());
+    assert!(allocated() - before < ELEMENTS, "{} bytes", allocated() - before);
 }

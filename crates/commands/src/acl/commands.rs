@@ -12,6 +12,8 @@ use crate::settings::SettingId;
 use crate::{Args, Error, Read, State, Write, table};
 
 const ACL_PUBSUB_DEFAULT: SettingId = SettingId::of("acl-pubsub-default");
+/// The approximate memory of an empty selector, with its rule.
+const SELECTOR_BYTES: usize = 340;
 const NO_FILE: &str = "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via \
      the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in \
      order to store users in the Redis configuration.";
@@ -19,6 +21,11 @@ const NO_FILE: &str = "ERR This Redis instance is not configured to use an ACL f
 /// `ACL SETUSER name [rule …]`
 pub(crate) fn setuser(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     check_rules_feature_level(write, args.from(3))?;
+    if write.state.feature_level >= State::SELECTORS_BUFFER {
+        // The limits on a user apply only after the last rule, which may remove them all.
+        let selectors = args.from(3).iter().filter(|rule| rule.starts_with(b"(")).count();
+        write.state.check_buffer(selectors * SELECTOR_BYTES)?;
+    }
     let all_channels = write.state.settings.choice(ACL_PUBSUB_DEFAULT) == "allchannels";
     write.state.users.set(&args[2], args.from(3), write.version.0, all_channels)?;
     reply.ok();

@@ -6,7 +6,7 @@ use quorate_keyspace::Millis;
 use quorate_resp::Request;
 
 use super::{BlockState, BlockType, Ticket, Waiter};
-use crate::{Args, Error, Write};
+use crate::{Args, Error, State, Write};
 
 /// Parses argument `i`, a timeout in fractional seconds, into milliseconds. 0 means forever.
 pub(crate) fn parse_timeout(args: Args<'_>, i: usize) -> Result<i64, Error> {
@@ -23,7 +23,19 @@ pub(crate) fn parse_timeout(args: Args<'_>, i: usize) -> Result<i64, Error> {
     Ok(millis as i64)
 }
 
+/// The approximate memory of a blocked request's key, in all indexes.
+const BLOCKED_KEY_BYTES: usize = 200;
+
 impl Write<'_> {
+    /// Rejects a request that is about to block on more keys than fit in memory.
+    pub(crate) fn check_blocking(&self, keys: usize) -> Result<(), Error> {
+        let is_new = matches!(self.block_state, BlockState::Allowed(_));
+        if is_new && self.state.feature_level >= State::BLOCKED_KEYS_GROWTH {
+            self.state.check_bookkeeping(keys * BLOCKED_KEY_BYTES)?;
+        }
+        Ok(())
+    }
+
     /// Blocks the request on the arguments in `keys`, or keeps it blocked on a retry. Returns `false` if blocking is
     /// forbidden; the command then replies as on a timeout.
     pub(crate) fn block_for_keys(

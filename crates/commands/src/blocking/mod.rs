@@ -26,7 +26,7 @@ use quorate_keyspace::{Millis, Version};
 
 pub(crate) use self::block::parse_timeout;
 pub use self::deliveries::{PendingDeliveries, PendingDelivery};
-pub(crate) use self::popped::{DeliveredEntries, Popped};
+pub(crate) use self::popped::{DeliveredEntries, PENDING_ELEMENTS_MAX, Popped};
 pub use self::unblock::{UNBLOCKED, Unblock, UnblockOutcome, UnblockSink, Unblocker};
 pub use self::waiters::{Waiter, Waiters};
 

@@ -15,8 +15,13 @@ use quorate_keyspace::{DbIndex, End, Millis, StreamId};
 
 use super::BlockState;
 use super::codec::{put_bytes, put_len, put_time, take_bytes, take_len, take_time, take_u64};
-use super::deliveries::PendingDelivery;
+use super::deliveries::{PENDING_BYTES_MAX, PendingDelivery};
 use crate::{State, Ticket, Write};
+
+/// The accounted size of a key or an element without its bytes.
+const PIECE_BYTES: usize = 32;
+/// More elements than this never fit in a pending delivery.
+pub(crate) const PENDING_ELEMENTS_MAX: usize = PENDING_BYTES_MAX / PIECE_BYTES;
 
 /// The data that a request popped from one key.
 #[derive(Debug, Clone, PartialEq)]
@@ -56,7 +61,6 @@ pub(crate) struct DeliveredEntries {
 impl Popped {
     /// Returns the accounted memory.
     pub(super) fn bytes(&self) -> usize {
-        const PIECE_BYTES: usize = 32;
         let piece = |piece: &[u8]| PIECE_BYTES + piece.len();
         match self {
             Popped::Elements { key, elements, .. } => {

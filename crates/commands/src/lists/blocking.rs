@@ -26,9 +26,11 @@ pub(crate) fn blmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     let MultiPop { keys, end, count } = MultiPop::parse(args, 2, ENDS)?;
     let timeout_millis = parse_timeout(args, 1)?;
     write.declare_blocking(timeout_millis);
-    if !write.pop_first_list(&args.as_slice()[keys.clone()], end, count, reply)?
-        && !write.block_for_keys(BlockType::List, args, keys, timeout_millis)
-    {
+    if write.pop_first_list(&args.as_slice()[keys.clone()], end, count, reply)? {
+        return Ok(());
+    }
+    write.check_blocking(keys.len())?;
+    if !write.block_for_keys(BlockType::List, args, keys, timeout_millis) {
         reply.null_array();
     }
     Ok(())
@@ -60,6 +62,7 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
             return Ok(());
         }
     }
+    write.check_blocking(keys.len())?;
     if !write.block_for_keys(BlockType::List, args, keys, timeout_millis) {
         reply.null_array();
     }

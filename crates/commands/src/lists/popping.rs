@@ -5,7 +5,7 @@ use quorate_resp::Reply;
 
 use super::{ENDS, list_mut, pop_event};
 use crate::args::MultiPop;
-use crate::blocking::Popped;
+use crate::blocking::{PENDING_ELEMENTS_MAX, Popped};
 use crate::items::{item_bytes, write_item};
 use crate::{Args, Error, EventClass, Write};
 
@@ -106,6 +106,7 @@ impl Write<'_> {
             return;
         }
         if self.tracks_delivery()
+            && count <= PENDING_ELEMENTS_MAX
             && let Ok(Some(list)) = self.list(key)
         {
             let elements = match end {

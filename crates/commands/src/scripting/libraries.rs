@@ -1,13 +1,14 @@
 //! `FUNCTION` and its subcommands.
 
 use std::collections::BTreeSet;
+use std::ptr;
 
 use quorate_resp::Reply;
 use quorate_script::{Function, Library};
 
 use super::dump as payload;
 use crate::rdb::version_max;
-use crate::state::scripts::{LIBRARIES_BYTES_MAX, SCRIPT_BYTES_MAX, Scripts};
+use crate::state::scripts::{LIBRARIES_BYTES_MAX, SCRIPT_BYTES_MAX, Scripts, registered_bytes};
 use crate::{Args, Error, Read, State, Write, glob};
 
 fn failed(why: impl Into<String>) -> Error {
@@ -25,6 +26,7 @@ pub(crate) fn load(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     }
     let code = args.at(args.len() - 1);
     let library = load_library(write.state, code)?;
+    check_functions(write.state, registered_bytes(&library))?;
     let name = library.name.clone();
     add(&mut write.state.scripts, library, replace)?;
     reply.bulk(name.as_bytes());
@@ -45,6 +47,11 @@ fn load_library(state: &State, code: &[u8]) -> Result<Library, Error> {
         .map_err(|error| failed(error.to_string()))
 }
 
+/// Rejects functions whose names and descriptions take these bytes, if that passes the memory ceiling.
+fn check_functions(state: &State, bytes: usize) -> Result<(), Error> {
+    if state.feature_level >= State::FUNCTIONS_GROWTH { state.check_bookkeeping(bytes) } else { Ok(()) }
+}
+
 /// Adds a library. After an error, `scripts` is unchanged.
 fn add(scripts: &mut Scripts, library: Library, replace: bool) -> Result<(), Error> {
     let replaced = scripts.library(library.name.as_bytes());
@@ -55,7 +62,7 @@ fn add(scripts: &mut Scripts, library: Library, replace: bool) -> Result<(), Err
     let is_taken = |function: &&Function| {
         scripts
             .function(function.name.as_bytes())
-            .is_some_and(|(owner, _)| owner.library.name != library.name)
+            .is_some_and(|(owner, _)| !replaced.is_some_and(|replaced| ptr::eq(replaced, &owner.library)))
             || !names.insert(function.name.to_ascii_lowercase())
     };
     if let Some(taken) = library.functions.iter().find(is_taken) {
@@ -188,6 +195,8 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     restored.flush_libraries();
     for code in payload::read(version_max(write.state), write.state.buffer_bytes_max(), &args[2])? {
         add(&mut restored, load_library(write.state, &code)?, false)?;
+        // They may be copied once more below.
+        check_functions(write.state, 2 * restored.registered_bytes())?;
     }
     if flush {
         write.state.scripts = restored;

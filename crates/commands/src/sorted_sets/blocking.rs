@@ -26,9 +26,11 @@ pub(crate) fn bzmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     let pops = MultiPop::parse(args, 2, ENDS)?;
     let timeout_millis = parse_timeout(args, 1)?;
     write.declare_blocking(timeout_millis);
-    if !pops.pop_first(write, args, reply)?
-        && !write.block_for_keys(BlockType::SortedSet, args, pops.keys, timeout_millis)
-    {
+    if pops.pop_first(write, args, reply)? {
+        return Ok(());
+    }
+    write.check_blocking(pops.keys.len())?;
+    if !write.block_for_keys(BlockType::SortedSet, args, pops.keys, timeout_millis) {
         reply.null_array();
     }
     Ok(())
@@ -49,6 +51,7 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
             return Ok(());
         }
     }
+    write.check_blocking(keys.len())?;
     if !write.block_for_keys(BlockType::SortedSet, args, keys, timeout_millis) {
         reply.null_array();
     }

@@ -111,13 +111,39 @@ impl fmt::Debug for Cache {
     }
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 struct Libraries {
     by_name: BTreeMap<String, Arc<LoadedLibrary>>,
     /// The library of each function and its position there, by lower-case name: calls ignore case.
-    functions: BTreeMap<String, (String, usize)>,
+    functions: BTreeMap<String, (Arc<LoadedLibrary>, usize)>,
     bytes: usize,
     function_names_bytes: usize,
+    /// The sum of [`registered_bytes`].
+    registered_bytes: usize,
+}
+
+/// The other fields are derived.
+impl PartialEq for Libraries {
+    fn eq(&self, other: &Libraries) -> bool {
+        self.by_name == other.by_name
+    }
+}
+
+impl Eq for Libraries {}
+
+impl fmt::Debug for Libraries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.by_name.fmt(f)
+    }
+}
+
+/// Returns the memory of a library's functions. Its code can compute their names and descriptions, so the code's length
+/// does not bound it.
+pub(crate) fn registered_bytes(library: &Library) -> usize {
+    let bytes = |function: &Function| {
+        FUNCTION_OVERHEAD_BYTES + 2 * function.name.len() + function.description.as_ref().map_or(0, Vec::len)
+    };
+    library.functions.iter().map(bytes).sum()
 }
 
 impl Scripts {
@@ -153,6 +179,11 @@ impl Scripts {
     /// How many bytes of code the libraries have.
     pub fn libraries_bytes(&self) -> usize {
         self.libraries.bytes
+    }
+
+    /// Returns the memory of all functions' names and descriptions, including overhead.
+    pub(crate) fn registered_bytes(&self) -> usize {
+        self.libraries.registered_bytes
     }
 
     /// The loaded libraries, by name.
@@ -221,8 +252,7 @@ impl Scripts {
     /// A function by its name, and the library that has it.
     pub(crate) fn function(&self, name: &[u8]) -> Option<(&Arc<LoadedLibrary>, &Function)> {
         let name = std::str::from_utf8(name).ok()?;
-        let (library, position) = self.libraries.functions.get(&name.to_ascii_lowercase())?;
-        let loaded = self.libraries.by_name.get(library)?;
+        let (loaded, position) = self.libraries.functions.get(&name.to_ascii_lowercase())?;
         Some((loaded, &loaded.library.functions[*position]))
     }
 
@@ -230,12 +260,13 @@ impl Scripts {
     pub(crate) fn add_library(&mut self, library: Library) {
         let libraries = Arc::make_mut(&mut self.libraries);
         libraries.bytes += library.code.len();
+        libraries.registered_bytes += registered_bytes(&library);
         let loaded = Arc::new(LoadedLibrary { sha: sha1_hex(&library.code), library });
         for (position, function) in loaded.library.functions.iter().enumerate() {
             libraries.function_names_bytes += function.name.len();
             let taken = libraries
                 .functions
-                .insert(function.name.to_ascii_lowercase(), (loaded.library.name.clone(), position));
+                .insert(function.name.to_ascii_lowercase(), (Arc::clone(&loaded), position));
             assert!(taken.is_none(), "the caller has looked for functions of that name");
         }
         let replaced = libraries.by_name.insert(loaded.library.name.clone(), loaded);
@@ -247,6 +278,7 @@ impl Scripts {
         let libraries = Arc::make_mut(&mut self.libraries);
         if let Some(removed) = libraries.by_name.remove(name) {
             libraries.bytes -= removed.library.code.len();
+            libraries.registered_bytes -= registered_bytes(&removed.library);
             for function in &removed.library.functions {
                 libraries.function_names_bytes -= function.name.len();
                 libraries.functions.remove(&function.name.to_ascii_lowercase());
@@ -294,7 +326,8 @@ mod tests {
         add(&mut both, "b");
         add(&mut one, "b");
         both.remove_library(b"a");
-        assert_eq!((&both, both.functions_bytes()), (&one, one.functions_bytes()));
+        let sizes = |scripts: &Scripts| (scripts.functions_bytes(), scripts.registered_bytes());
+        assert_eq!((&both, sizes(&both)), (&one, sizes(&one)));
         let names =
             ["af", "bf", "BG"].map(|name| both.function(name.as_bytes()).map(|(_, found)| &*found.name));
         assert_eq!(names, [None, Some("bF"), Some("bg")]);

@@ -1,12 +1,13 @@
 //! `XREAD` and `XREADGROUP`.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use quorate_keyspace::{Millis, Pending, Place, Scope, StreamEntries, StreamId};
 use quorate_resp::{Deferred, Protocol, Reply, Request};
 
 use super::{id, no_group, write_entry, write_entry_with_delivery, write_id};
-use crate::blocking::{BlockType, DeliveredEntries, Popped};
+use crate::blocking::{BlockState, BlockType, DeliveredEntries, Popped};
 use crate::context::check_option_level;
 use crate::{Args, Error, Read, State, Write};
 
@@ -386,11 +387,27 @@ fn check_memory(write: &Write<'_>, options: &Options<'_>, wanted: &[(&&[u8], Wan
         }
         write.state.check_buffer(field_bytes + count * ENTRY_BYTES)?;
     }
-    // Names of ordinary size pass even beyond the overdraft, so that a new consumer can start there.
     if write.state.feature_level >= State::COPIED_NAMES_GROWTH {
-        write.state.check_growth(name_bytes).or_else(|_| write.state.check_overdraft(name_bytes))?;
+        write.state.check_bookkeeping(name_bytes)?;
     }
+    if count == 0 && options.block_millis.is_some() {
+        write.check_blocking(wanted.len())?;
+    }
+    check_repeated_claims(write, options)?;
     if count == 0 || options.no_ack { Ok(()) } else { write.state.check_overdraft(count * ENTRY_BYTES) }
+}
+
+/// Rejects a blocked `XREADGROUP … CLAIM` that may claim too much again for repeated keys. The reply of a first attempt
+/// has a limit of its own.
+fn check_repeated_claims(write: &Write<'_>, options: &Options<'_>) -> Result<(), Error> {
+    let is_retry = matches!(write.block_state, BlockState::Retrying(_));
+    if !is_retry || options.claim.is_none() || write.state.feature_level < State::REPEATED_CLAIMS_BUFFER {
+        return Ok(());
+    }
+    let mut seen = BTreeSet::new();
+    let repeated = options.keys.iter().filter(|key| !seen.insert(**key));
+    let streams = repeated.filter_map(|key| write.stream(key).ok().flatten());
+    write.state.check_buffer(streams.map(|stream| stream.entries().data_bytes()).sum())
 }
 
 /// Returns the lowest ID that is new to the group, if it has not reached the highest possible one.

@@ -1,5 +1,6 @@
 //! Tests of commands' side effects and of properties over many calls, one file per topic.
 
+mod amplification;
 mod antipodes;
 mod blocking;
 mod budget;
