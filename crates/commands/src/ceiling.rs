@@ -199,6 +199,12 @@ impl State {
         left.max(SMALL_GROWTH_BYTES_MAX)
     }
 
+    /// By how much more a command may grow the data if it replaces these bytes. They are freed only afterwards, so the old
+    /// and the new data must fit in the free memory together.
+    pub(crate) fn replacement_credit(&self, replaced_bytes: usize) -> usize {
+        replaced_bytes.min(self.free_bytes().saturating_sub(self.growth_bytes_max()))
+    }
+
     /// Rejects growth of the data beyond the ceiling.
     pub(crate) fn check_growth(&self, bytes: usize) -> Result<(), Error> {
         let fits = bytes <= SMALL_GROWTH_BYTES_MAX || bytes <= self.growth_bytes_max();

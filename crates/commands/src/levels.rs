@@ -137,7 +137,7 @@ levels! {
         COPIED_NAMES_GROWTH;
         /// A blocked `XREADGROUP … CLAIM` checks the size of its reply for repeated keys.
         REPEATED_CLAIMS_BUFFER;
-        /// The keys of a request that blocks count against the memory ceiling.
+        /// A request blocks only if its own keys fit in memory.
         BLOCKED_KEYS_GROWTH;
         /// The names and descriptions of functions count against the memory ceiling.
         FUNCTIONS_GROWTH;

@@ -182,9 +182,7 @@ pub(crate) fn restore_for(state: &State, payload: &[u8], replaced_bytes: usize) 
     // The value and the decompressed strings that it is built from are in memory together.
     let mut reader = reader.within(room.min(state.buffer_bytes_max()));
     if state.feature_level >= State::WHOLE_STREAM_GROWTH {
-        // The replaced value is freed only afterwards, so both must fit in the free memory meanwhile.
-        let credit = replaced_bytes.min(state.free_bytes().saturating_sub(room));
-        reader = reader.with_stream_within(room + credit);
+        reader = reader.with_stream_within(room + state.replacement_credit(replaced_bytes));
     }
     load(reader.byte()?, &mut reader, LoadOptions { seed: state.keyspace.seed(), settings: &state.settings })
 }

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::ptr;
+use std::sync::Arc;
 
 use quorate_resp::Reply;
 use quorate_script::{Function, Library};
 
 use super::dump as payload;
 use crate::rdb::version_max;
-use crate::state::scripts::{LIBRARIES_BYTES_MAX, SCRIPT_BYTES_MAX, Scripts, registered_bytes};
+use crate::state::scripts::{
+    LIBRARIES_BYTES_MAX, LoadedLibrary, SCRIPT_BYTES_MAX, Scripts, registered_bytes,
+};
 use crate::{Args, Error, Read, State, Write, glob};
 
 fn failed(why: impl Into<String>) -> Error {
@@ -26,9 +29,9 @@ pub(crate) fn load(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     }
     let code = args.at(args.len() - 1);
     let library = load_library(write.state, code)?;
-    check_functions(write.state, registered_bytes(&library))?;
+    check_functions(write.state, registered_bytes(&library), namesake_bytes(write.state, &library))?;
     let name = library.name.clone();
-    add(&mut write.state.scripts, library, replace)?;
+    add(&mut write.state.scripts, LoadedLibrary::new(library), replace)?;
     reply.bulk(name.as_bytes());
     Ok(())
 }
@@ -47,13 +50,23 @@ fn load_library(state: &State, code: &[u8]) -> Result<Library, Error> {
         .map_err(|error| failed(error.to_string()))
 }
 
-/// Rejects functions whose names and descriptions take these bytes, if that passes the memory ceiling.
-fn check_functions(state: &State, bytes: usize) -> Result<(), Error> {
-    if state.feature_level >= State::FUNCTIONS_GROWTH { state.check_bookkeeping(bytes) } else { Ok(()) }
+/// Rejects functions whose names and descriptions take these bytes, if that passes the memory ceiling. The runtime
+/// bounds those of one library, so it has been loaded already.
+fn check_functions(state: &State, bytes: usize, replaced_bytes: usize) -> Result<(), Error> {
+    if state.feature_level < State::FUNCTIONS_GROWTH {
+        return Ok(());
+    }
+    state.check_bookkeeping(bytes.saturating_sub(state.replacement_credit(replaced_bytes)))
+}
+
+/// Returns the registered bytes of the library that this one would replace.
+fn namesake_bytes(state: &State, library: &Library) -> usize {
+    state.scripts.library(library.name.as_bytes()).map_or(0, registered_bytes)
 }
 
 /// Adds a library. After an error, `scripts` is unchanged.
-fn add(scripts: &mut Scripts, library: Library, replace: bool) -> Result<(), Error> {
+fn add(scripts: &mut Scripts, loaded: Arc<LoadedLibrary>, replace: bool) -> Result<(), Error> {
+    let library = &loaded.library;
     let replaced = scripts.library(library.name.as_bytes());
     if replaced.is_some() && !replace {
         return Err(failed(format!("Library '{}' already exists", library.name)));
@@ -73,7 +86,7 @@ fn add(scripts: &mut Scripts, library: Library, replace: bool) -> Result<(), Err
         return Err(failed(format!("All libraries together are longer than {LIBRARIES_BYTES_MAX} bytes")));
     }
     scripts.remove_library(library.name.as_bytes());
-    scripts.add_library(library);
+    scripts.add_loaded(loaded);
     Ok(())
 }
 
@@ -193,10 +206,13 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     };
     let mut restored = write.state.scripts.clone();
     restored.flush_libraries();
+    let mut namesakes_bytes = 0;
     for code in payload::read(version_max(write.state), write.state.buffer_bytes_max(), &args[2])? {
-        add(&mut restored, load_library(write.state, &code)?, false)?;
-        // They may be copied once more below.
-        check_functions(write.state, 2 * restored.registered_bytes())?;
+        let library = load_library(write.state, &code)?;
+        namesakes_bytes += namesake_bytes(write.state, &library);
+        add(&mut restored, LoadedLibrary::new(library), false)?;
+        let replaced_bytes = if flush { write.state.scripts.registered_bytes() } else { namesakes_bytes };
+        check_functions(write.state, restored.registered_bytes(), replaced_bytes)?;
     }
     if flush {
         write.state.scripts = restored;
@@ -211,8 +227,8 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
                 joined.remove_library(library.name.as_bytes());
             }
         }
-        for library in restored.libraries() {
-            add(&mut joined, library.clone(), false)?;
+        for loaded in restored.loaded_libraries() {
+            add(&mut joined, Arc::clone(loaded), false)?;
         }
         write.state.scripts = joined;
     }

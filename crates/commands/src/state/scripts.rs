@@ -50,6 +50,12 @@ pub(crate) struct LoadedLibrary {
     pub(crate) library: Library,
 }
 
+impl LoadedLibrary {
+    pub(crate) fn new(library: Library) -> Arc<LoadedLibrary> {
+        Arc::new(LoadedLibrary { sha: sha1_hex(&library.code), library })
+    }
+}
+
 /// The cached scripts and loaded libraries. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scripts {
@@ -191,6 +197,10 @@ impl Scripts {
         self.libraries.by_name.values().map(|loaded| &loaded.library)
     }
 
+    pub(crate) fn loaded_libraries(&self) -> impl Iterator<Item = &Arc<LoadedLibrary>> {
+        self.libraries.by_name.values()
+    }
+
     /// The code of each library.
     pub fn library_codes(&self) -> impl Iterator<Item = &[u8]> {
         self.libraries().map(|library| &*library.code)
@@ -258,10 +268,14 @@ impl Scripts {
 
     /// Adds a library whose name and functions are new.
     pub(crate) fn add_library(&mut self, library: Library) {
+        self.add_loaded(LoadedLibrary::new(library));
+    }
+
+    /// As [`Scripts::add_library`], without a copy.
+    pub(crate) fn add_loaded(&mut self, loaded: Arc<LoadedLibrary>) {
         let libraries = Arc::make_mut(&mut self.libraries);
-        libraries.bytes += library.code.len();
-        libraries.registered_bytes += registered_bytes(&library);
-        let loaded = Arc::new(LoadedLibrary { sha: sha1_hex(&library.code), library });
+        libraries.bytes += loaded.library.code.len();
+        libraries.registered_bytes += registered_bytes(&loaded.library);
         for (position, function) in loaded.library.functions.iter().enumerate() {
             libraries.function_names_bytes += function.name.len();
             let taken = libraries

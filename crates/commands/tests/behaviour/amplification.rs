@@ -54,6 +54,20 @@ fn the_descriptions_of_functions_count_from_their_level_on() {
 }
 
 #[test]
+fn a_library_that_fits_can_be_replaced_and_restored() {
+    let (mut node, code) = (node_at(State::FUNCTIONS_GROWTH), library(0, 6));
+    for _ in 0..2 {
+        assert!(!is_rejected(&mut node, &[b"FUNCTION", b"LOAD", b"REPLACE", &code]));
+    }
+    let payload = node.state.scripts.dump_libraries();
+    for policy in ["FLUSH", "REPLACE"] {
+        assert!(!is_rejected(&mut node, &[b"FUNCTION", b"RESTORE", &payload, policy.as_bytes()]), "{policy}");
+    }
+    node.run("FUNCTION FLUSH");
+    assert!(!is_rejected(&mut node, &[b"FUNCTION", b"RESTORE", &payload]));
+}
+
+#[test]
 fn the_selectors_of_a_user_count_from_their_level_on() {
     for (level, selectors, expected) in [
         (State::SELECTORS_BUFFER, 30_000, true),
@@ -92,6 +106,8 @@ fn the_keys_of_a_blocked_request_count_from_their_level_on() {
     let line = format!("XREADGROUP GROUP g c BLOCK 0 STREAMS{}{}", " s".repeat(60_000), " >".repeat(60_000));
     assert!(run(level, &["XGROUP CREATE s g 0 MKSTREAM"], &line).contains("OOM "));
     assert!(run(level, &["RPUSH 7 job"], &format!("BLPOP {many} 0")).contains("job"), "it does not block");
+    let history = run(level, &["XGROUP CREATE s g 0 MKSTREAM"], &line.replace('>', "0"));
+    assert!(!history.contains("OOM "), "a read of pending entries does not block");
     let beyond_overdraft = format!("SETRANGE large {} x", 16 * MIB);
     assert_eq!(run(level, &[&beyond_overdraft], &format!("BLPOP {} 0", numbers(5000))), "");
 }
@@ -114,5 +130,21 @@ fn a_repeated_key_counts_for_each_claim_of_a_blocked_request_from_its_level_on()
         let replies = harness.take_replies();
         assert!(replies.starts_with("client "), "the client is no longer blocked");
         assert_eq!(replies.contains("OOM "), expected, "{repeats} at level {level}");
+    }
+}
+
+#[test]
+fn a_repeated_key_counts_only_what_a_blocked_request_can_claim() {
+    let large = format!("XADD s * f {}", "v".repeat(MIB));
+    let mut harness = Harness::with("setup", &[large.as_str(); 6]);
+    harness.run("setup", "XGROUP CREATE s g 0");
+    harness.run("setup", "XREADGROUP GROUP g first STREAMS s >");
+    harness.state.memory = small_ceiling();
+    for (count, last_id) in [(1, "100-0"), (0, "101-0")] {
+        let line = format!("XREADGROUP GROUP g c COUNT {count} BLOCK 0 CLAIM 1000 STREAMS s s > >");
+        assert_eq!(harness.run("client", &line), "");
+        harness.run("producer", &format!("XADD s {last_id} f small"));
+        assert!(harness.take_replies().contains("small"), "COUNT {count}");
+        harness.run("setup", "XGROUP DELCONSUMER s g first");
     }
 }
