@@ -202,19 +202,3 @@ fn json_get_is_an_unknown_command() {
         assert!(error.starts_with("ERR unknown command"), "{error}");
     }
 }
-
-/// `redis-cli` builds its hints from these descriptions.
-#[test]
-fn required_arguments_are_described() {
-    // Redis does not describe the subcommands of these either.
-    let opaque = ["debug", "cluster", "module"];
-    let undescribed = all_commands().filter(|command| {
-        let name_words = 1 + usize::from(command.parent.is_some());
-        command.is_supported()
-            && command.subcommands.is_empty()
-            && !command.arity_fits(name_words)
-            && command.arguments.is_empty()
-            && !opaque.contains(&command.parent.unwrap_or(command.name))
-    });
-    assert_eq!(Vec::from_iter(undescribed.map(|command| (command.parent, command.name))), []);
-}

@@ -9,9 +9,6 @@ use crate::config;
 use crate::introspection;
 use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, Redaction, Route};
 
-const COMMAND_LINE: &[Argument] =
-    &[Argument::new("command", String), Argument::new("arg", String).optional().multiple()];
-
 const ROW: Command = Command { group: Group::Server, ..Command::ROW };
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -73,7 +70,6 @@ const COMMAND: &[Command] = &[
         since: "2.8.13",
         cost: Cost::of(Given("arguments")),
         summary: "Returns the key arguments of a command line.",
-        arguments: COMMAND_LINE,
         route: Route::Read(introspection::getkeys),
         ..COMMAND_ROW
     },
@@ -83,7 +79,6 @@ const COMMAND: &[Command] = &[
         since: "7.0.0",
         cost: Cost::of(Given("arguments")),
         summary: "Returns the key arguments of a command line and their access flags.",
-        arguments: COMMAND_LINE,
         route: Route::Read(introspection::getkeysandflags),
         ..COMMAND_ROW
     },

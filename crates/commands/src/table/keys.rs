@@ -437,11 +437,6 @@ pub(super) const COMMANDS: &[Command] = &[
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
         since: "7.2.0",
         summary: "Waits until earlier writes are fsynced locally and on a number of replicas.",
-        arguments: &[
-            Argument::new("numlocal", Integer),
-            Argument::new("numreplicas", Integer),
-            Argument::new("timeout", Integer),
-        ],
         waits: BlockMode::Always,
         route: Route::Session(Waitaof),
         in_scripts: Some(scripting::session::waitaof),

@@ -7,7 +7,7 @@ use crate::Flag::{
 };
 use crate::Growth::{Found, Program};
 use crate::KeyFlag::{Access, Ro, Rw, Update};
-use crate::command::ArgumentKind::{Integer, String};
+use crate::command::ArgumentKind::String;
 use crate::{
     Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, State, Work, scripting,
 };
@@ -15,19 +15,7 @@ use crate::{
 const ROW: Command =
     Command { group: Group::Scripting, categories: Categories::of(&[Category::Scripting]), ..Command::ROW };
 
-const FLUSH_TYPE: &[Argument] =
-    &[Argument::one_of("flush-type", &[Argument::word("async", "ASYNC"), Argument::word("sync", "SYNC")])
-        .optional()];
-
-/// Returns the arguments of a command that runs the code which `name` identifies.
-const fn call_arguments(name: &'static str) -> [Argument; 4] {
-    [
-        Argument::new(name, String),
-        Argument::new("numkeys", Integer),
-        Argument::key("key").optional().multiple(),
-        Argument::new("arg", String).optional().multiple(),
-    ]
-}
+const FLUSH_TYPE: &[Argument] = &[Argument::word("async", "ASYNC"), Argument::word("sync", "SYNC")];
 
 /// A script or function that may write.
 const RUNS: Command = Command {
@@ -56,7 +44,6 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Program("script")).with(Work::Values),
         since: "2.6.0",
         summary: "Runs a Lua script.",
-        arguments: &call_arguments("script"),
         route: Route::Write(scripting::eval),
         no_op: Some(scripting::trial::eval),
         ..RUNS
@@ -65,7 +52,6 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "eval_ro",
         cost: Cost::of(Program("script")).with(Work::Values),
         summary: "Runs a read-only Lua script.",
-        arguments: &call_arguments("script"),
         route: Route::Read(scripting::eval_ro),
         no_op: Some(scripting::trial::eval),
         ..RUNS_READ_ONLY
@@ -75,7 +61,6 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Program("script")).with(Work::Values),
         since: "2.6.0",
         summary: "Runs a cached Lua script.",
-        arguments: &call_arguments("sha1"),
         route: Route::Write(scripting::evalsha),
         no_op: Some(scripting::trial::evalsha),
         ..RUNS
@@ -84,7 +69,6 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "evalsha_ro",
         cost: Cost::of(Program("script")).with(Work::Values),
         summary: "Runs a cached read-only Lua script.",
-        arguments: &call_arguments("sha1"),
         route: Route::Read(scripting::evalsha_ro),
         no_op: Some(scripting::trial::evalsha),
         ..RUNS_READ_ONLY
@@ -94,7 +78,6 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Program("function")).with(Work::Values),
         since: "7.0.0",
         summary: "Runs a function.",
-        arguments: &call_arguments("function"),
         route: Route::Write(scripting::fcall),
         no_op: Some(scripting::trial::fcall),
         ..RUNS
@@ -103,7 +86,6 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "fcall_ro",
         cost: Cost::of(Program("function")).with(Work::Values),
         summary: "Runs a read-only function.",
-        arguments: &call_arguments("function"),
         route: Route::Read(scripting::fcall_ro),
         no_op: Some(scripting::trial::fcall),
         ..RUNS_READ_ONLY
@@ -140,7 +122,6 @@ const FUNCTION: &[Command] = &[
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         since: "7.0.0",
         summary: "Removes a library.",
-        arguments: &[Argument::new("library-name", String)],
         route: Route::Write(scripting::delete),
         ..FUNCTION_ROW
     },
@@ -161,7 +142,7 @@ const FUNCTION: &[Command] = &[
         since: "7.0.0",
         cost: Cost::of(Found("functions")),
         summary: "Removes all libraries.",
-        arguments: FLUSH_TYPE,
+        arguments: &[Argument::one_of("flush-type", FLUSH_TYPE).optional()],
         route: Route::Write(scripting::flush_functions),
         ..FUNCTION_ROW
     },
@@ -183,10 +164,6 @@ const FUNCTION: &[Command] = &[
         tips: &["nondeterministic_output_order"],
         since: "7.0.0",
         summary: "Lists the libraries.",
-        arguments: &[
-            Argument::new("library-name-pattern", String).token("LIBRARYNAME").optional(),
-            Argument::word("withcode", "WITHCODE").optional(),
-        ],
         route: Route::Read(scripting::list),
         ..FUNCTION_ROW
     },
@@ -198,7 +175,6 @@ const FUNCTION: &[Command] = &[
         since: "7.0.0",
         cost: Cost::of(Program("library")),
         summary: "Loads a library.",
-        arguments: &[Argument::word("replace", "REPLACE").optional(), Argument::new("function-code", String)],
         route: Route::Write(scripting::load_functions),
         ..FUNCTION_ROW
     },
@@ -210,18 +186,6 @@ const FUNCTION: &[Command] = &[
         since: "7.0.0",
         cost: Cost::of(Program("libraries")),
         summary: "Restores all libraries from a dump.",
-        arguments: &[
-            Argument::new("serialized-value", String),
-            Argument::one_of(
-                "policy",
-                &[
-                    Argument::word("flush", "FLUSH"),
-                    Argument::word("append", "APPEND"),
-                    Argument::word("replace", "REPLACE"),
-                ],
-            )
-            .optional(),
-        ],
         route: Route::Write(scripting::restore),
         ..FUNCTION_ROW
     },
@@ -246,7 +210,6 @@ const SCRIPT: &[Command] = &[
         flags: Flags::of(&[NoScript]),
         since: "3.2.0",
         summary: "Accepts only NO: the Lua debugger is not supported.",
-        arguments: &[Argument::word("no", "NO")],
         route: Route::Read(scripting::debug),
         ..SCRIPT_ROW
     },
@@ -257,7 +220,6 @@ const SCRIPT: &[Command] = &[
         tips: &["request_policy:all_shards", "response_policy:agg_logical_and"],
         since: "2.6.0",
         summary: "Checks which scripts are cached.",
-        arguments: &[Argument::new("sha1", String).multiple()],
         route: Route::Read(scripting::exists),
         ..SCRIPT_ROW
     },
@@ -269,7 +231,6 @@ const SCRIPT: &[Command] = &[
         since: "2.6.0",
         cost: Cost::of(Found("scripts")),
         summary: "Empties the script cache.",
-        arguments: FLUSH_TYPE,
         route: Route::Write(scripting::flush),
         ..SCRIPT_ROW
     },
@@ -292,7 +253,6 @@ const SCRIPT: &[Command] = &[
         since: "2.6.0",
         cost: Cost::of(Found("bytes of the script")),
         summary: "Caches a script.",
-        arguments: &[Argument::new("script", String)],
         route: Route::Write(scripting::load),
         ..SCRIPT_ROW
     },

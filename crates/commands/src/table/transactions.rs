@@ -3,8 +3,7 @@
 use crate::Flag::{AllowBusy, Fast, Loading, NoScript, SkipSlowlog, Stale};
 use crate::KeyFlag::Ro;
 use crate::{
-    Argument, Categories, Category, Command, Flags, Group, ImmediateCommand, InMulti, KeySpec, Route,
-    SessionCommand,
+    Categories, Category, Command, Flags, Group, ImmediateCommand, InMulti, KeySpec, Route, SessionCommand,
 };
 
 const ROW: Command = Command {
@@ -63,7 +62,6 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::range(1, -1, 1, &[Ro])],
         since: "2.2.0",
         summary: "Aborts the next transaction if any of the keys changes first.",
-        arguments: &[Argument::key("key").multiple()],
         in_multi: InMulti::Runs,
         route: Route::Session(SessionCommand::Watch),
         ..ROW
