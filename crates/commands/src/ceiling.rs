@@ -224,6 +224,13 @@ impl State {
         if after <= limits.overdraft || is_evicting() { Ok(()) } else { Err(Error::MemoryCeiling) }
     }
 
+    /// The growth that fits both in a buffer and within the overdraft. Near the ceiling, that is more than
+    /// [`State::growth_bytes_max`].
+    pub(crate) fn overdraft_bytes_max(&self) -> usize {
+        let Some(limits) = self.memory.limits else { return usize::MAX };
+        limits.overdraft.saturating_sub(self.occupied_bytes()).min(self.buffer_bytes_max())
+    }
+
     /// Rejects growth that is neither ordinary nor within the overdraft, for commands whose bookkeeping is usually small
     /// and must work at the ceiling.
     pub(crate) fn check_bookkeeping(&self, bytes: usize) -> Result<(), Error> {

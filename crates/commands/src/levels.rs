@@ -141,7 +141,7 @@ levels! {
         BLOCKED_KEYS_GROWTH;
         /// The names and descriptions of functions count against the memory ceiling.
         FUNCTIONS_GROWTH;
-        /// `ACL SETUSER` checks that its selectors fit in memory before it builds them.
+        /// `ACL SETUSER` checks that its selectors and rules fit in memory before it builds them.
         SELECTORS_BUFFER;
         /// `XREADGROUP … CLAIM` does not deliver the entry with the highest possible ID as a new one again.
         HIGHEST_ID_ONCE;

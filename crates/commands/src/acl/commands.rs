@@ -12,8 +12,8 @@ use crate::settings::SettingId;
 use crate::{Args, Error, Read, State, Write, table};
 
 const ACL_PUBSUB_DEFAULT: SettingId = SettingId::of("acl-pubsub-default");
-/// The approximate memory of an empty selector, with its rule.
-const SELECTOR_BYTES: usize = 340;
+/// The approximate memory of an empty selector, and that of a rule, while a user is built.
+const RULE_BYTES: usize = 340;
 const NO_FILE: &str = "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via \
      the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in \
      order to store users in the Redis configuration.";
@@ -24,7 +24,9 @@ pub(crate) fn setuser(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     if write.state.feature_level >= State::SELECTORS_BUFFER {
         // The limits on a user apply only after the last rule, which may remove them all.
         let selectors = args.from(3).iter().filter(|rule| rule.starts_with(b"(")).count();
-        write.state.check_buffer(selectors * SELECTOR_BYTES)?;
+        let words = args.from(3).iter().flat_map(|rule| rule.split(u8::is_ascii_whitespace));
+        let rules = words.filter(|word| !word.is_empty()).count();
+        write.state.check_buffer((selectors + rules) * RULE_BYTES)?;
     }
     let all_channels = write.state.settings.choice(ACL_PUBSUB_DEFAULT) == "allchannels";
     write.state.users.set(&args[2], args.from(3), write.version.0, all_channels)?;

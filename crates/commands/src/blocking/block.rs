@@ -23,15 +23,18 @@ pub(crate) fn parse_timeout(args: Args<'_>, i: usize) -> Result<i64, Error> {
     Ok(millis as i64)
 }
 
-/// The approximate memory of a blocked request's key, in all indexes.
+/// The approximate memory of a blocked request's key in all indexes, without its bytes.
 const BLOCKED_KEY_BYTES: usize = 200;
+/// Those are in the connection's buffer, the log entry, the waiter and the index.
+const BLOCKED_KEY_COPIES: usize = 4;
 
 impl Write<'_> {
     /// Rejects a request that is about to block on more keys than fit in memory.
-    pub(crate) fn check_blocking(&self, keys: usize) -> Result<(), Error> {
+    pub(crate) fn check_blocking(&self, keys: &[&[u8]]) -> Result<(), Error> {
         let is_new = matches!(self.block_state, BlockState::Allowed(_));
         if is_new && self.state.feature_level >= State::BLOCKED_KEYS_GROWTH {
-            self.state.check_bookkeeping(keys * BLOCKED_KEY_BYTES)?;
+            let bytes = keys.iter().map(|key| BLOCKED_KEY_BYTES + BLOCKED_KEY_COPIES * key.len()).sum();
+            self.state.check_bookkeeping(bytes)?;
         }
         Ok(())
     }

@@ -29,7 +29,7 @@ pub(crate) fn blmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     if write.pop_first_list(&args.as_slice()[keys.clone()], end, count, reply)? {
         return Ok(());
     }
-    write.check_blocking(keys.len())?;
+    write.check_blocking(&args.as_slice()[keys.clone()])?;
     if !write.block_for_keys(BlockType::List, args, keys, timeout_millis) {
         reply.null_array();
     }
@@ -62,7 +62,7 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
             return Ok(());
         }
     }
-    write.check_blocking(keys.len())?;
+    write.check_blocking(&args.as_slice()[keys.clone()])?;
     if !write.block_for_keys(BlockType::List, args, keys, timeout_millis) {
         reply.null_array();
     }

@@ -182,7 +182,8 @@ pub(crate) fn restore_for(state: &State, payload: &[u8], replaced_bytes: usize) 
     // The value and the decompressed strings that it is built from are in memory together.
     let mut reader = reader.within(room.min(state.buffer_bytes_max()));
     if state.feature_level >= State::WHOLE_STREAM_GROWTH {
-        reader = reader.with_stream_within(room + state.replacement_credit(replaced_bytes));
+        let room = room + state.replacement_credit(replaced_bytes);
+        reader = reader.with_stream_within(room.max(state.overdraft_bytes_max()));
     }
     load(reader.byte()?, &mut reader, LoadOptions { seed: state.keyspace.seed(), settings: &state.settings })
 }

@@ -75,6 +75,12 @@ impl<'a> Reader<'a> {
         self.stream_budget
     }
 
+    /// Takes memory that the stream's own size does not include from its budget.
+    pub(super) fn charge_stream(&mut self, bytes: usize) -> Result<(), Error> {
+        self.stream_budget = self.stream_budget.after(bytes)?;
+        Ok(())
+    }
+
     /// Returns the dialect of the payload's version.
     pub fn dialect(&self) -> Dialect {
         Dialect::of(self.version)

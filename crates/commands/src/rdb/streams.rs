@@ -18,11 +18,10 @@ use std::iter::once;
 
 use quorate_keyspace::{
     Blob, Consumer, Group, Millis, Producer, ProducerMessage, ProducerRetention, Producers, StreamBuilder,
-    StreamEntries, StreamId, StreamValue, TreeItem as _,
+    StreamId, StreamValue, TreeItem as _,
 };
 
 use super::kind::{STREAM, STREAM_3, STREAM_4, STREAM_5};
-use super::read::Budget;
 use super::save::{Piece, Pieces};
 use super::{Error, Reader, Source};
 use crate::State;
@@ -35,6 +34,8 @@ pub const RELEASED_CONSUMER: &[u8] = b"";
 
 /// The memory of a pending entry until its consumer is read. It takes more afterwards.
 const UNOWNED_BYTES: usize = 64;
+/// The root of a tree that is not empty. A stream's size omits it, and a payload can consist of trees with one item.
+const ROOT_BYTES: usize = 64;
 
 const CORRUPT: Error = Error::Corrupt("a stream");
 
@@ -60,8 +61,7 @@ pub(super) fn load(kind: u8, reader: &mut Reader<'_>) -> Result<StreamValue, Err
     builder.ids(last_id, max_deleted_id, added);
     let mut stream = builder.finish().filter(|stream| stream.entries().len() as u64 == len).ok_or(CORRUPT)?;
     for _ in 0..reader.length()? {
-        let budget = reader.stream_budget().after(stream.heap_bytes())?;
-        let group = group(kind, reader, stream.entries(), budget)?;
+        let group = group(kind, reader, &stream)?;
         if !stream.add_group(group) {
             return Err(Error::Corrupt("a stream with a duplicate consumer group"));
         }
@@ -79,7 +79,9 @@ fn producers(stream: &mut StreamValue, reader: &mut Reader<'_>) -> Result<(), Er
     let mut known = Vec::new();
     for _ in 0..reader.length()? {
         let producer: std::rc::Rc<[u8]> = reader.string()?.into();
-        for _ in 0..reader.length()? {
+        // It has two trees of messages.
+        reader.charge_stream(ROOT_BYTES)?;
+        for _ in 0..tree_len(reader)? {
             let message = reader.string()?;
             known.push((producer.clone(), ProducerMessage { id: Blob::new(&message), entry: id(reader)? }));
             reader.budget().check(2 * size_of_val(&known[..]))?;
@@ -102,24 +104,34 @@ fn id(reader: &mut Reader<'_>) -> Result<StreamId, Error> {
     Ok(StreamId::new(reader.length()?, reader.length()?))
 }
 
-fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries, budget: Budget) -> Result<Group, Error> {
+/// Reads the number of a tree's items, and charges for its root.
+fn tree_len(reader: &mut Reader<'_>) -> Result<u64, Error> {
+    let len = reader.length()?;
+    reader.charge_stream(if len > 0 { ROOT_BYTES } else { 0 })?;
+    Ok(len)
+}
+
+/// Reads the next group of `stream`.
+fn group(kind: u8, reader: &mut Reader<'_>, stream: &StreamValue) -> Result<Group, Error> {
+    let stream_bytes = stream.heap_bytes();
+    reader.stream_budget().check(stream_bytes)?;
     let name = reader.string()?;
     let last_id = id(reader)?;
     let read = match kind {
-        STREAM => entries.added_up_to(last_id),
+        STREAM => stream.entries().added_up_to(last_id),
         _ => Some(reader.length()?).filter(|read| *read != UNKNOWN),
     };
     let mut group = Group::new(&name, last_id, read);
     let mut unowned = BTreeMap::new();
-    for _ in 0..reader.length()? {
+    for _ in 0..tree_len(reader)? {
         let id = StreamId::from_bytes(reader.array()?);
         let pending = (Millis(reader.millis()?), reader.length()?);
         if unowned.insert(id, pending).is_some() {
             return Err(CORRUPT);
         }
-        budget.check(UNOWNED_BYTES * unowned.len())?;
+        reader.stream_budget().check(stream_bytes + UNOWNED_BYTES * unowned.len())?;
     }
-    for _ in 0..reader.length()? {
+    for _ in 0..tree_len(reader)? {
         let name = reader.string()?;
         let seen = Millis(reader.millis()?);
         // Older versions kept one time for both.
@@ -128,12 +140,12 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries, budget: Bud
         if !group.add_consumer(consumer) {
             return Err(Error::Corrupt("a stream with a duplicate consumer"));
         }
-        for _ in 0..reader.length()? {
+        for _ in 0..tree_len(reader)? {
             let id = StreamId::from_bytes(reader.array()?);
             let (delivered, deliveries) = unowned.remove(&id).ok_or(CORRUPT)?;
             group.assign(id, &name, delivered, deliveries);
         }
-        budget.check(group.weight() + UNOWNED_BYTES * unowned.len())?;
+        reader.stream_budget().check(stream_bytes + group.weight() + UNOWNED_BYTES * unowned.len())?;
     }
     let released = if kind >= STREAM_5 { reader.length()? } else { 0 };
     for i in 0..released {

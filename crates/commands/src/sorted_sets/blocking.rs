@@ -29,7 +29,7 @@ pub(crate) fn bzmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     if pops.pop_first(write, args, reply)? {
         return Ok(());
     }
-    write.check_blocking(pops.keys.len())?;
+    write.check_blocking(&args.as_slice()[pops.keys.clone()])?;
     if !write.block_for_keys(BlockType::SortedSet, args, pops.keys, timeout_millis) {
         reply.null_array();
     }
@@ -51,7 +51,7 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
             return Ok(());
         }
     }
-    write.check_blocking(keys.len())?;
+    write.check_blocking(&args.as_slice()[keys.clone()])?;
     if !write.block_for_keys(BlockType::SortedSet, args, keys, timeout_millis) {
         reply.null_array();
     }

@@ -191,17 +191,18 @@ fn stream_of(part: &str, bytes: usize) -> Stored {
     Stored::stream(stream)
 }
 
-/// Leaves `room` bytes below the ceiling, and returns `OK` or the error code of the request.
-fn run_with_room(machine: &mut Machine, request: &[&[u8]], room: usize) -> String {
-    machine.state.memory = MemoryCeiling::new(&[128 * MIB as u64], 0);
-    machine.state.memory.script_bytes = machine.state.growth_bytes_max() - room;
+/// Returns `OK` or the error code of the request.
+fn outcome(machine: &mut Machine, request: &[&[u8]]) -> String {
     String::from_utf8_lossy(machine.run(request).as_error().map_or(b"OK", |text| &text[..3])).into_owned()
 }
 
+/// Restores a payload with at most `room` bytes, and hardly less, below the end of the overdraft. At such a small limit,
+/// the ceiling is 8/32 of it, and the overdraft 1/32.
 fn restore_with_room(payload: &[u8], room: usize, level: u32) -> String {
     let mut machine = Machine::new(State::new(Seed([7; 16])));
     machine.feature_level = level;
-    run_with_room(&mut machine, &[b"RESTORE", b"s", b"0", payload], room)
+    machine.state.memory = MemoryCeiling::new(&[(machine.state.used_bytes() + room) as u64 / 9 * 32], 0);
+    outcome(&mut machine, &[b"RESTORE", b"s", b"0", payload])
 }
 
 #[test]
@@ -212,8 +213,8 @@ fn every_part_of_a_restored_stream_counts_against_the_ceiling_from_its_level_on(
         restore(&mut unlimited, "s", &payload);
         let db = unlimited.state.keyspace.db(DbIndex::ZERO);
         let bytes = db.get(b"s", Millis(0)).expect("the restored key").value().heap_bytes();
-        // The producers' records are read into a buffer first.
-        let needed = if part == "producers" { 3 * bytes / 2 } else { bytes };
+        // The roots of trees count too. Each producer has two, and its records are read into a buffer first.
+        let needed = if part == "producers" { 2 * bytes } else { bytes + 256 };
         assert_eq!(restore_with_room(&payload, needed, level), "OK", "{part}");
         assert_eq!(restore_with_room(&payload, bytes - 1, level), "OOM", "{part}");
         assert_eq!(restore_with_room(&payload, bytes - 1, level - 1), "OK", "{part}");
@@ -231,20 +232,34 @@ fn a_restored_stream_is_rejected_before_it_is_read_to_its_end() {
 
 #[test]
 fn a_restored_stream_may_be_larger_than_a_temporary_buffer() {
-    // A buffer gets half of this room and of the reserve, which is 8 MiB.
-    let stream = stream_of("groups", 9 * MIB);
-    assert_eq!(restore_with_room(&rdb::dump(&stream), stream.heap_bytes(), State::WHOLE_STREAM_GROWTH), "OK");
+    // A buffer gets half of the 11 MiB below the ceiling and of the reserve, which is 8 MiB.
+    let payload = rdb::dump(&stream_of("groups", 10 * MIB));
+    assert_eq!(restore_with_room(&payload, 25 * MIB / 2, State::WHOLE_STREAM_GROWTH), "OK");
+}
+
+#[test]
+fn a_stream_of_a_few_mib_can_be_restored_just_below_the_ceiling() {
+    // The ceiling is 56 MiB, and large allocations stop at 40 MiB. A buffer gets 4 MiB there.
+    for (mib, expected) in [(3, "OK"), (6, "OOM")] {
+        let mut machine = restored(1, 1, 0);
+        run(&mut machine, &format!("SETRANGE large {} x", 47 * MIB));
+        machine.state.memory = MemoryCeiling::new(&[128 * MIB as u64], 0);
+        let payload = rdb::dump(&stream_of("groups", mib * MIB));
+        assert_eq!(outcome(&mut machine, &[b"RESTORE", b"new", b"0", &payload]), expected, "{mib} MiB");
+    }
 }
 
 #[test]
 fn a_restored_stream_gets_the_room_of_the_value_that_it_replaces_within_the_free_memory() {
     // The new stream is built beside the old one, in the room and the reserve of 8 MiB.
-    for (old_mib, new_mib, expected) in [(2, 2, "OK"), (2, 4, "OOM"), (10, 10, "OOM")] {
+    for (old_mib, new_mib, expected) in [(6, 6, "OK"), (2, 6, "OOM"), (10, 10, "OOM")] {
         let mut machine = restored(1, 1, 0);
         run(&mut machine, &format!("SETRANGE old {} x", old_mib * MIB));
         let payload = rdb::dump(&stream_of("groups", new_mib * MIB));
         let request: [&[u8]; 5] = [b"RESTORE", b"old", b"0", &payload, b"REPLACE"];
-        assert_eq!(run_with_room(&mut machine, &request, MIB), expected, "{old_mib} to {new_mib} MiB");
+        machine.state.memory = MemoryCeiling::new(&[128 * MIB as u64], 0);
+        machine.state.memory.script_bytes = machine.state.growth_bytes_max() - MIB;
+        assert_eq!(outcome(&mut machine, &request), expected, "{old_mib} to {new_mib} MiB");
     }
 }
 

@@ -108,8 +108,11 @@ fn the_keys_of_a_blocked_request_count_from_their_level_on() {
     assert!(run(level, &["RPUSH 7 job"], &format!("BLPOP {many} 0")).contains("job"), "it does not block");
     let history = run(level, &["XGROUP CREATE s g 0 MKSTREAM"], &line.replace('>', "0"));
     assert!(!history.contains("OOM "), "a read of pending entries does not block");
+    let long_keys = format!("BLPOP{} 0", format!(" {}", "k".repeat(100)).repeat(20_000));
+    assert!(run(level, &[], &long_keys).contains("OOM "), "their length counts too");
+    assert_eq!(run(level, &[], &format!("BLPOP {} 0", numbers(20_000))), "");
     let beyond_overdraft = format!("SETRANGE large {} x", 16 * MIB);
-    assert_eq!(run(level, &[&beyond_overdraft], &format!("BLPOP {} 0", numbers(5000))), "");
+    assert_eq!(run(level, &[&beyond_overdraft], &format!("BLPOP {} 0", numbers(4500))), "");
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub(super) fn check_memory(
     }
     let is_only_new = wanted.iter().all(|(_, requested)| matches!(requested, Wanted::New));
     if count == 0 && is_only_new && options.block_millis.is_some() {
-        write.check_blocking(wanted.len())?;
+        write.check_blocking(options.keys)?;
     }
     check_repeated_claims(write, options)?;
     if count == 0 || options.no_ack { Ok(()) } else { write.state.check_overdraft(count * ENTRY_BYTES) }
