@@ -46,6 +46,8 @@ const PENDING_DELIVERY_MAX: Duration = Duration::from_secs(11);
 /// A key may expire early by one part in this many of its TTL: host clocks run up to 6 % fast, and cluster time slews
 /// by a sixteenth.
 pub(crate) const DRIFT: u64 = 8;
+/// The lowest feature level in a run of mixed versions: that of 0.3.0.
+const MIXED_LEVEL_MIN: u32 = 5;
 
 /// Nodes have different leader priorities if the seed, divided by the first number, leaves the second. The corpus has no
 /// such seed besides liveness runs, which have no priorities.
@@ -155,6 +157,7 @@ impl Run {
         let drift = if seeds.below(2) == 0 { seeds.below(400_000) as i64 - 200_000 } else { 0 };
         let disk_pause = between(&seeds, 1, 5);
         let site = Site::of(seed, nodes);
+        let mixed_levels = world::options(1, 1, quotas).feature_level - MIXED_LEVEL_MIN + 1;
         let hosts = (1..=nodes).map(|number| {
             let config = HostOptions {
                 number,
@@ -164,7 +167,7 @@ impl Run {
                 // Leases hold as long as clocks differ by less than an eighth.
                 gain_per_thousand: if seeds.below(2) == 0 { seeds.below(60) as u32 } else { 0 },
                 disk_pause,
-                levels_behind: if is_mixed { seeds.below(3) as u32 } else { 0 },
+                levels_behind: if is_mixed { seeds.below(mixed_levels.into()) as u32 } else { 0 },
                 hold,
                 leader_priority: if has_priorities { (seed / 3 + u64::from(number)) % 3 * 50 } else { 0 },
                 records_entries: memory_level.is_some(),
