@@ -43,6 +43,10 @@ class Source(Redis):
         idle = (b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0")
         until("the rewrite", lambda: all(line in self.client("INFO", "persistence") for line in idle), TIMEOUT)
 
+    def await_aof_write(self):
+        """While an fsync is in progress, Redis replies at once, and delays the write to its AOF by up to 2 s."""
+        until("the AOF write", lambda: b"aof_buffer_length:0" in self.client("INFO", "persistence"), TIMEOUT)
+
 
 class History:
     """Random writes. The seed fixes the commands; which expiries they meet also depends on timing."""
@@ -231,7 +235,7 @@ def by_aof(start, source, history, seed, port):
     history.write(300)
     source.rewrite_aof()
     history.write(400)
-    # The source writes its AOF before it replies.
+    source.await_aof_write()
     path = os.path.join(source.directory, "appendonlydir" if source.has_absolute else "appendonly.aof")
     with start(path) as importer:
         assert importer.finish()["commands"] > 0
