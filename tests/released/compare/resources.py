@@ -5,6 +5,7 @@ Each family gets a new node. Only the growth counts, because a debug build and a
 
 import contextlib
 import json
+import os
 import pathlib
 import re
 from collections.abc import Iterator
@@ -19,8 +20,9 @@ from nodes import separate_nodes
 CONNECTIONS, REPLIES_PER_SAMPLE = 200, 20
 # A start mostly waits, but idle debug builds use CPU.
 NODES_AT_ONCE = 4
-# A binary may grow by twice as much as the release, plus these margins.
-MARGINS = {"memory in MiB": 24, "threads": 12}
+# A binary may grow by twice as much as the release, plus these margins. On a busy machine, a node fills the pool of
+# `crates/connection/src/runtime.rs`, which has up to 20 threads and 2 for each core, and adds a few to its other pools.
+MARGINS = {"memory in MiB": 24, "threads": 24 + 2 * len(os.sched_getaffinity(0))}
 DOCUMENT = json.dumps([{"id": number, "tags": [f"tag {number}"]} for number in range(1000)])
 COUNT = "return #cjson.decode(redis.call('GET', KEYS[1]))"
 LIBRARY = f"""#!lua name=documents
