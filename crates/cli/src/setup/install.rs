@@ -42,7 +42,8 @@ pub(crate) struct InstallArgs {
     #[arg(long)]
     replace: bool,
     /// Take the bundle's value of this setting or file, although it was changed on this host. With data-dir, also accept
-    /// a directory without the node's current data. Can be repeated.
+    /// a directory without the node's current data. Also deletes an invalid line that starts with NAME, or with
+    /// quorate.toml all invalid lines. Can be repeated.
     #[arg(long, value_name = "NAME")]
     overwrite: Vec<String>,
     /// Install nothing, and print this host's current credentials and its cluster's hosts, for `quorate init --from`.
@@ -72,7 +73,9 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
         if std::io::stdout().is_terminal() {
             return Err(usage(format!("a bundle holds secrets; redirect it, as in {UPDATE_DIRECTORY}")));
         }
-        output::bytes(capture::from_host(&Installed::read(&dir)?)?.to_json().as_bytes());
+        let mut host = Installed::read(&dir)?;
+        host.remove_invalid_lines(&[])?;
+        output::bytes(capture::from_host(&host)?.to_json().as_bytes());
         return Ok(());
     }
     let mut bundle = read_bundle(args.bundle.as_deref())?;
@@ -99,9 +102,8 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
         bundle.use_spare_port(port);
     }
     let mut host = Installed::read(&dir)?;
-    if !args.certificates {
-        host.remove_invalid_lines();
-    }
+    // Certificates alone leave the configuration as it is.
+    host.remove_invalid_lines(if args.certificates { &[] } else { &args.overwrite })?;
     let staged = stage(bundle.files())?;
     let is_same_cluster = host.is_of_cluster(&bundle, staged.path());
     let merged = merge(args, &host, &bundle, staged.path(), is_same_cluster)?;
@@ -310,7 +312,11 @@ fn merge(
              --overwrite admin-token"
         )));
     }
-    let blank = Installed { dir: host.dir.clone(), ..Installed::default() };
+    let blank = Installed {
+        dir: host.dir.clone(),
+        invalid_lines: host.invalid_lines.clone(),
+        ..Installed::default()
+    };
     Merge { host: &blank, bundle, staged, overwrite, only_certificates }.run()
 }
 

@@ -1,6 +1,6 @@
 //! The files that a host has, and its record of the bundles that it has installed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -13,6 +13,7 @@ use super::history::{History, Items, digest};
 use super::{ADMIN_TOKEN, SECRET, read_optional};
 use crate::exit::Failure;
 use crate::settings::{parse_file, toml_text};
+use crate::usage;
 
 pub(super) const RECORD: &str = "installed.json";
 /// A list may span several lines.
@@ -52,9 +53,12 @@ impl Installed {
         Ok(Installed { dir: dir.to_owned(), config, files, record, invalid_lines: BTreeMap::new() })
     }
 
-    /// Reduces a configuration that no node can read to its valid lines. The file does not change.
-    pub(super) fn remove_invalid_lines(&mut self) {
-        let Some(config) = self.config.as_ref().filter(|_| self.options().is_none()) else { return };
+    /// Reduces a configuration that no node can read to its valid lines, if the operator has named all others in
+    /// `overwrite`. The file does not change.
+    pub(super) fn remove_invalid_lines(&mut self, overwrite: &[String]) -> Result<(), Failure> {
+        let Some(config) = &self.config else { return Ok(()) };
+        let path = self.dir.join(CONFIG).display().to_string();
+        let Err(error) = parse_file(&path, config) else { return Ok(()) };
         let lines: Vec<&str> = config.split_inclusive('\n').collect();
         let (mut valid, mut at) = (String::new(), 0);
         while at < lines.len() {
@@ -68,6 +72,33 @@ impl Installed {
             }
         }
         self.config = Some(valid);
+        let is_named = |name: &str| overwrite.iter().any(|named| named == name || named == CONFIG);
+        let others = BTreeSet::from_iter(self.invalid_settings().filter(|name| !is_named(name)));
+        let Some(first) = others.first() else { return Ok(()) };
+        let name = if others.len() == 1 { first } else { CONFIG };
+        let numbers = Vec::from_iter(self.invalid_lines.keys().map(usize::to_string)).join(", ");
+        let (lines, them) = if self.invalid_lines.len() == 1 { ("line", "it") } else { ("lines", "them") };
+        Err(usage(format!(
+            "{error}; nothing was changed. Correct {lines} {numbers}. To delete {them} and use the bundle's settings, \
+             install with --replace --overwrite {name}"
+        )))
+    }
+
+    /// Returns the name by which `--overwrite` selects each invalid line: the word that it starts with, or else the file's.
+    /// An indented line or a closing bracket continues an invalid line directly before it.
+    pub(super) fn invalid_settings(&self) -> impl Iterator<Item = &str> {
+        let is_name = |word: &&str| word.starts_with(|first: char| first.is_ascii_alphabetic());
+        let continues = |number: usize, line: &str| {
+            self.invalid_lines.contains_key(&(number - 1))
+                && line.starts_with([' ', '\t', ']'])
+                && !line.contains('=')
+        };
+        let starts = self.invalid_lines.iter().filter(move |(number, line)| !continues(**number, line));
+        starts.map(move |(_, line)| {
+            let mut words =
+                line.trim_start().split(|next: char| !next.is_ascii_alphanumeric() && !"-_".contains(next));
+            words.next().filter(is_name).unwrap_or(CONFIG)
+        })
     }
 
     pub(super) fn options(&self) -> Option<ServeOptions> {

@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::bundle::{Bundle, CERTIFICATE, FILE_SETTINGS, KEY, SHARED_FILES, SPARE_PORT_SETTINGS};
+use super::bundle::{Bundle, CERTIFICATE, CONFIG, FILE_SETTINGS, KEY, SHARED_FILES, SPARE_PORT_SETTINGS};
 use super::history::{Changed, History, Items, digest};
 use super::installed::{Installed, with_setting};
 use super::{CA_CERTIFICATE, rejected};
 use crate::exit::Failure;
+use crate::settings::SETTINGS;
 use crate::usage;
 
 /// The command that updates the operator's directory.
@@ -57,7 +58,8 @@ impl Merge<'_> {
 
         let names: BTreeSet<&String> =
             present.keys().chain(wanted.keys()).chain(host.record.names()).collect();
-        let is_invalid = |name: &str| host.invalid_lines.values().any(|line| line.contains(name));
+        let is_invalid =
+            |name: &str| name == CONFIG || host.invalid_settings().any(|invalid| invalid == name);
         if let Some(name) = self.overwrite.iter().find(|name| !names.contains(name) && !is_invalid(name)) {
             return Err(usage(format!(
                 "--overwrite {name}: neither this host nor the bundle has such a setting or file"
@@ -104,8 +106,10 @@ impl Merge<'_> {
     fn who_changed(&self, name: &str, present: &Items, new: Option<&str>) -> Result<Changed, Failure> {
         let (record, history) = (&self.host.record, &self.bundle.history);
         let old = present.get(name).map(String::as_str);
-        // An invalid line may have been meant for any missing setting.
-        let is_lost = old.is_none() && (is_file(name) || !self.host.invalid_lines.is_empty());
+        // An invalid line with an unknown name may have been meant for any missing setting.
+        let may_mean =
+            |invalid: &str| invalid == name || SETTINGS.iter().all(|setting| setting.name != invalid);
+        let is_lost = old.is_none() && (is_file(name) || self.host.invalid_settings().any(may_mean));
         if is_lost || self.overwrite.iter().any(|named| named == name) {
             return Ok(Changed::Bundle);
         }
