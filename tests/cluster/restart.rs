@@ -2,15 +2,40 @@
 
 use std::time::Duration;
 
+use quorate_resp::Value;
 use quorate_testkit::{Cluster, Outcome, wait_until};
 
 use crate::load::{Load, Written, check_written, increments, recorded_writes};
 use crate::{
-    call_ok, copy_dir, count, members, other_nodes, start_cluster, start_nodes, wait_exit, wait_for,
+    call_ok, copy_dir, count, get, members, other_nodes, start_cluster, start_nodes, wait_exit, wait_for,
 };
 
 const OTHER_PORTS: [&str; 6] =
     ["--resp-bind", "127.0.0.1:0", "--admin-bind", "127.0.0.1:0", "--peer-bind", "127.0.0.1:0"];
+
+#[test]
+fn a_graceful_shutdown_answers_every_write_that_it_has_submitted() {
+    let mut cluster = start_cluster(3, &["--drain-max", "300ms"]);
+    for (node, key) in [(cluster.follower(), "on-a-follower"), (cluster.leader(), "on-the-leader")] {
+        let mut client = cluster.client(node);
+        client.integer(&["INCR", key]);
+        // The backlog never ends, so the connection is still busy at `drain-max`.
+        client.send(&[&["INCR", key][..]; 4000]).unwrap();
+        let counting = std::thread::spawn(move || {
+            let mut last = 1;
+            while let Ok(reply) = client.receive() {
+                last += 1;
+                assert_eq!(reply, Value::Integer(last));
+                let _ = client.send(&[&["INCR", key]]);
+            }
+            last
+        });
+        cluster.stop(node);
+        let answered = counting.join().unwrap();
+        start_nodes(&mut cluster, &[node]);
+        assert_eq!(get(&cluster, node, key), Some(answered.to_string()), "{key}");
+    }
+}
 
 /// No operator is needed.
 #[test]

@@ -44,6 +44,7 @@ pub struct ClientRegistry {
     pub(crate) relay: Relay,
     clients: Mutex<BTreeMap<u64, Arc<ConnectedClient>>>,
     open: AtomicUsize,
+    is_closing: AtomicBool,
     pub(crate) limit_disconnections: LimitDisconnections,
     pub(crate) incidents: Arc<IncidentLog>,
     pub(crate) outcomes: OutcomeLog,
@@ -183,6 +184,7 @@ impl Default for ClientRegistry {
             relay: Relay::new(Arc::clone(&memory)),
             clients: Mutex::default(),
             open: AtomicUsize::new(0),
+            is_closing: AtomicBool::new(false),
             limit_disconnections: LimitDisconnections::default(),
             incidents: Arc::default(),
             outcomes: OutcomeLog::default(),
@@ -193,6 +195,17 @@ impl Default for ClientRegistry {
 }
 
 impl ClientRegistry {
+    /// Takes no further write from any client, at the end of a graceful shutdown. Each connection closes after the replies
+    /// to its submitted writes.
+    pub(crate) fn close(&self) {
+        self.is_closing.store(true, SeqCst);
+    }
+
+    #[inline]
+    pub(crate) fn is_closing(&self) -> bool {
+        self.is_closing.load(Relaxed)
+    }
+
     /// Registers a connection.
     pub fn register(self: &Arc<Self>, origin: ClientOrigin) -> Registration {
         self.memory.attach(self);

@@ -164,6 +164,10 @@ impl Backend for Node {
         self.inner.common.blocked.dismiss();
     }
 
+    async fn finish_writes(&self) {
+        self.inner.supervisor.finish_writes().await;
+    }
+
     fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader {
         self.inner.common.blocked.readers().register(db, keys)
     }

@@ -25,13 +25,11 @@ impl Node {
         }
     }
 
-    /// Waits up to `drain-max` for the tasks of draining connections to finish their requests.
+    /// Lets draining connections finish their requests, as [`Backend::finish_connections`] does.
     pub async fn finish_streams(&self, streams: &TaskTracker) {
         streams.close();
         if !streams.is_empty() {
-            // Release blocked clients, so that they do not delay the shutdown.
-            self.dismiss();
-            let _ = tokio::time::timeout(self.inner.common.config.options.drain_max, streams.wait()).await;
+            self.finish_connections(streams, self.inner.common.config.options.drain_max).await;
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Except after a shutdown, the process keeps running, to report the cause.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_raft::Raft;
@@ -17,6 +17,11 @@ use crate::membership::admin::Call;
 use crate::replication::peers::Peers;
 use crate::session::ServerContext;
 
+/// How long a graceful shutdown waits for the submitted writes once it takes no further ones. With the default `drain-max`,
+/// it still ends well within the 30 s that the packaged supervisors allow.
+const LAST_WRITES_TIMEOUT: Duration = Duration::from_secs(5);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
 pub(crate) struct Supervisor {
     context: Arc<ServerContext>,
     peers: Peers,
@@ -27,6 +32,8 @@ pub(crate) struct Supervisor {
     replication: ReplicationCell,
     cluster: ClusterCell,
     telemetry: Arc<Telemetry>,
+    /// Shared by all callers of [`Supervisor::finish_writes`], so that their waits do not add up.
+    last_writes_deadline: OnceLock<Instant>,
 }
 
 impl Supervisor {
@@ -49,6 +56,7 @@ impl Supervisor {
             replication: replication.clone(),
             cluster: cluster.clone(),
             telemetry: telemetry.clone(),
+            last_writes_deadline: OnceLock::new(),
         }
     }
 
@@ -87,7 +95,7 @@ impl Supervisor {
         self.lifecycle.set_draining(true);
     }
 
-    /// Drains the node, waits up to `drain_max` for open requests, and shuts down.
+    /// Drains the node, serves open requests for up to `drain_max`, finishes the submitted writes, and shuts down.
     pub(crate) async fn stop(&self, drain_max: Duration) {
         if matches!(*self.lifecycle.phase(), Phase::Failed(_) | Phase::Removed { .. }) {
             // Its Raft has stopped, so it has no leadership to transfer and no requests to finish.
@@ -102,10 +110,23 @@ impl Supervisor {
             // Disconnect blocked clients, so that no more elements are popped for them.
             self.blocked.dismiss();
             while !(self.blocked.is_empty() && replication.is_drained()) && Instant::now() < deadline {
-                tokio::time::sleep(Duration::from_millis(2)).await;
+                tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
+            }
+            if !is_starting {
+                self.finish_writes().await;
             }
         }
         self.shut_down().await;
+    }
+
+    /// Takes no further write from any client, and waits for the submitted ones while the cluster can commit them.
+    pub(crate) async fn finish_writes(&self) {
+        self.context.clients.close();
+        let Some(replication) = self.replication.get() else { return };
+        let deadline = *self.last_writes_deadline.get_or_init(|| Instant::now() + LAST_WRITES_TIMEOUT);
+        while !replication.is_drained() && replication.has_quorum() && Instant::now() < deadline {
+            tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
+        }
     }
 
     /// Stops the node without waiting for open requests, and closes its files.

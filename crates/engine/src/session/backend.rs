@@ -14,6 +14,7 @@ use bytes::Bytes;
 use quorate_commands::{State, Ticket};
 use quorate_keyspace::{DbIndex, Millis};
 pub use quorate_settings::ReadMode;
+use tokio_util::task::TaskTracker;
 
 use super::context::ServerContext;
 use crate::apply::summary::DataSummary;
@@ -26,6 +27,8 @@ use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
 /// How long [`Backend::wait_for_start`] waits by default, and how often it polls.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a graceful shutdown waits for connections to write their last replies.
+const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node, as its sessions see it.
 pub trait Backend: Send + Sync + 'static {
@@ -122,6 +125,33 @@ pub trait Backend: Send + Sync + 'static {
     /// Unblocks this node's clients through the log, before a shutdown. Does not block. Clients that were already
     /// served get their reply; the others are disconnected.
     fn dismiss(&self);
+
+    /// Takes no further write from any client, and waits for the submitted ones for a bounded time. Each connection closes
+    /// after their replies.
+    fn finish_writes(&self) -> impl Future<Output = ()> + Send {
+        async { self.context().clients.close() }
+    }
+
+    /// Waits for the tasks of draining connections, whose tracker is closed. After `drain_max`, they take no further request,
+    /// and get a bounded time to answer their submitted writes. Returns how many were open at `drain_max`.
+    fn finish_connections(
+        &self,
+        connections: &TaskTracker,
+        drain_max: Duration,
+    ) -> impl Future<Output = usize> + Send {
+        async move {
+            // Release blocked clients, so that they do not delay the shutdown.
+            self.dismiss();
+            if tokio::time::timeout(drain_max, connections.wait()).await.is_ok() {
+                return 0;
+            }
+            let open = connections.len();
+            self.finish_writes().await;
+            // A client may not read its replies.
+            let _ = tokio::time::timeout(LAST_REPLIES_TIMEOUT, connections.wait()).await;
+            open
+        }
+    }
 
     /// Watches keys for changes that this node applies from now on.
     fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader;

@@ -148,11 +148,13 @@ impl<B: Backend> Session<B> {
                 }
                 may_wait_for_memory = true;
             }
-            if self.client.is_revoked() {
+            if self.client.is_revoked() || self.must_disconnect() && !requests.is_empty() {
                 return Flow::Close;
             }
             let Some(request) = requests.pop_front() else { return Flow::Continue };
             match self.step(request, &mut may_wait_for_memory).await {
+                // A write that has run alone, such as `BLPOP`, needs its invalidations too.
+                Step::Taken if self.tracking.is_on() && !self.has_outstanding() => self.finish_pushes(),
                 Step::Taken => {}
                 Step::Retry(request) => {
                     requests.push_front(request);

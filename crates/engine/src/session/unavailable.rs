@@ -164,6 +164,13 @@ impl<B: Backend> Session<B> {
                 && !Mutation::SetupRejected.is_on()
     }
 
+    /// Whether a graceful shutdown takes no further request. A client's library sends the unanswered ones to another node,
+    /// but would pass an error on to the application.
+    #[inline]
+    pub(super) fn must_disconnect(&self) -> bool {
+        self.backend.context().clients.is_closing() && !self.login.is_direct_caller()
+    }
+
     /// Replies to a request that was not admitted.
     pub(super) fn reply_to_rejection(&mut self, args: Args<'_>, rejection: Rejection) -> Step {
         let silent = self.output.take_silent();
@@ -209,6 +216,9 @@ impl<B: Backend> Session<B> {
 
     pub(super) fn fail_group(&mut self, fallbacks: Vec<FallbackReply>, failure: Failure) -> Flow {
         let Failure::Refused(text) = failure else { return Flow::Close };
+        if self.must_disconnect() {
+            return Flow::Close;
+        }
         let first_silent =
             fallbacks.iter().position(|fallback| matches!(fallback, FallbackReply::Error(_, true)));
         let mut reported = fallbacks;

@@ -1,9 +1,11 @@
 //! In-memory RESP connections, alone and under redis-rs.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use futures_util::StreamExt;
-use quorate::{Client, NodeBuilder, Value};
+use futures_util::future::join_all;
+use quorate::{Client, NodeBuilder, NodeOptions, Value};
 use redis::AsyncTypedCommands;
 use redis::aio::PubSub;
 use tokio::io::AsyncWriteExt;
@@ -124,4 +126,39 @@ pub(crate) async fn assert_stop_finishes_pipeline(node: &quorate::Node) {
 async fn a_stop_finishes_the_received_requests() {
     let site = Site::single().await;
     assert_stop_finishes_pipeline(&site.nodes[0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_answers_every_write_of_clients_that_stay_busy() {
+    let options = crate::single_node("busy");
+    let start = || crate::serving(NodeOptions { drain_max: Duration::from_millis(200), ..options.clone() });
+    let node = start().await;
+    let (reader, mut writer) = tokio::io::split(node.connect());
+    tokio::spawn(async move {
+        let requests = "INCR streamed\r\n".repeat(100);
+        while writer.write_all(requests.as_bytes()).await.is_ok() {}
+    });
+    let replies = tokio::spawn(read_to_end(reader));
+    let callers = [(); 20].map(|()| {
+        let client = node.client();
+        tokio::spawn(async move {
+            let mut answered = 0;
+            loop {
+                match client.incr("called", 1).await {
+                    Ok(_) => answered += 1,
+                    Err(error) if error.had_no_effect() => return answered,
+                    Err(error) => panic!("{error}"),
+                }
+            }
+        })
+    });
+    until(async || run(&node.client(), "EXISTS streamed called").await == Value::Integer(2)).await;
+    node.stop().await;
+    let streamed = replies.await.unwrap().lines().count() as i64;
+    let called: i64 = join_all(callers).await.into_iter().map(Result::unwrap).sum();
+
+    let node = start().await;
+    assert_eq!(node.client().incr("streamed", 0).await.unwrap(), streamed);
+    assert_eq!(node.client().incr("called", 0).await.unwrap(), called);
+    node.stop().await;
 }

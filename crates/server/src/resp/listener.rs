@@ -119,13 +119,9 @@ impl Listener {
         running.close();
         connections.close();
         running.wait().await;
-        // Release blocked clients, so that they do not delay the shutdown.
-        backend.dismiss();
-        if tokio::time::timeout(options.drain_max, connections.wait()).await.is_err() {
-            tracing::warn!(
-                open = connections.len(),
-                "drain-max expired; disconnecting clients with unfinished requests"
-            );
+        let open = backend.finish_connections(&connections, options.drain_max).await;
+        if open > 0 {
+            tracing::warn!(open, "drain-max expired; disconnecting clients with unfinished requests");
             now.cancel();
             // A connection that runs a script may not end in time.
             let _ = tokio::time::timeout(DISCONNECT_TIMEOUT, connections.wait()).await;

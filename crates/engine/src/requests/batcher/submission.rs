@@ -65,7 +65,9 @@ impl Batcher {
             let space_freed = self.space_freed.notified();
             {
                 let mut inner = self.lock();
-                if let Some(refusal) = inner.rejection(&pending) {
+                // Under the lock, so that no client's group follows a shutdown's last look at the queue.
+                let is_stopping = pending.group.client.is_some() && self.late.clients.is_closing();
+                if let Some(refusal) = inner.rejection(&pending).or(is_stopping.then_some(super::STOPPING)) {
                     return Err(Failure::Refused(refusal.into()));
                 }
                 if bytes as u64 > inner.storable_bytes {
