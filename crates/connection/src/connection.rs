@@ -5,7 +5,8 @@
 //!   └────────────────◄──────────────── nothing to do: wait ◄─────────────────────────────┘
 //! ```
 //!
-//! New input interrupts the wait for writes that are committing, so that it is submitted behind them at once.
+//! New input interrupts the wait for writes that are committing, so that it is submitted behind them at once. Only
+//! as many requests are decoded as keep the outstanding ones within [`Meter::requests_max`].
 //!
 //! Push messages are written after the replies, between requests. A blocked client (`BLPOP`) gets them at once, because
 //! all of its earlier replies have been written.
@@ -251,7 +252,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         if !self.meter.has_output_space(&self.output) {
             return Ok(false);
         }
-        let decoded = self.decode();
+        let requests_max = self.meter.requests_max().saturating_sub(self.session.outstanding_requests());
+        let decoded = self.decode(requests_max);
         if !self.requests.is_empty() && !self.unfinished {
             self.client.presence.note_requests();
         } else if !self.unfinished && !self.session.has_outstanding() {
@@ -261,7 +263,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             return Err(End::AfterReplies);
         }
         // A draining connection must come to a moment without outstanding requests.
-        let overlaps = decoded.is_ok() && !drain.is_set() && !self.meter.is_short();
+        let overlaps = decoded.is_ok() && requests_max > 0 && !drain.is_set() && !self.meter.is_short();
         let has_input = AtomicBool::new(decoded == Ok(true));
         let partial_bytes = if overlaps && decoded == Ok(false) { self.input.bytes.len() } else { 0 };
         self.take_all_pushes()?;
@@ -352,15 +354,15 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         if flow == Flow::Close { Err(End::AfterReplies) } else { Ok(true) }
     }
 
-    /// Returns whether the input buffer may hold further whole requests.
-    fn decode(&mut self) -> Result<bool, ProtocolError> {
+    /// Decodes up to `requests_max` requests. Returns whether the input buffer may hold further whole ones.
+    fn decode(&mut self, requests_max: usize) -> Result<bool, ProtocolError> {
         if self.unfinished {
             return Ok(!self.input.bytes.is_empty());
         }
         let is_authenticated = !self.session.must_authenticate();
         self.login_limits.start_requests(is_authenticated);
         // `AUTH` changes the limits, so decode one request at a time until then.
-        let requests_max = if is_authenticated { self.meter.requests_max() } else { 1 };
+        let requests_max = if is_authenticated { requests_max } else { requests_max.min(1) };
         self.session.refresh();
         self.decoder.set_limits(self.session.limits());
         let mut decoded_bytes = 0;

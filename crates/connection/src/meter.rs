@@ -35,7 +35,7 @@ const TLS_OUTPUT_BYTES: usize = 64 * 1024;
 /// The memory of a decoded request, with its slot in the session, and of each of its arguments.
 const REQUEST_BYTES: usize = 384;
 const ARGUMENT_BYTES: usize = 8;
-/// The requests that may always be decoded at a time.
+/// The requests that may always be outstanding.
 const REQUESTS_MIN: usize = 16;
 
 /// A client that reads nothing for this long, while its connection reads nothing either, may be blocked in a write.
@@ -103,7 +103,7 @@ impl Meter {
             && (self.is_deadlocked || self.account.may_buffer_input())
     }
 
-    /// The most requests to decode at a time.
+    /// The most requests that are decoded and have no reply yet.
     pub(crate) fn requests_max(&self) -> usize {
         (self.account.request_allowance_bytes() / REQUEST_BYTES).clamp(REQUESTS_MIN, GROUP_REQUESTS_MAX)
     }

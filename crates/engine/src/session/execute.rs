@@ -118,6 +118,13 @@ impl<B: Backend> Session<B> {
         !(self.pending.is_empty() && self.submitted.is_empty())
     }
 
+    /// Returns how many accepted requests have no reply yet. Other clients wait behind them, and their replies must fit
+    /// into memory together, so the caller passes only as many further ones as keep them within one group.
+    #[doc(hidden)]
+    pub fn outstanding_requests(&self) -> usize {
+        self.submitted.requests() + self.pending.slots().len()
+    }
+
     pub(super) fn has_outstanding_writes(&self) -> bool {
         self.pending.has_writes() || !self.submitted.is_empty()
     }

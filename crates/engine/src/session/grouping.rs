@@ -17,7 +17,7 @@ use crate::requests::group::Slot;
 
 /// A reply that cannot exceed this is never measured.
 const MEASURED_BYTES_MIN: usize = 32 * 1024;
-/// The reads that a group may have although apply holds the state, so that they cannot be measured.
+/// The reads that may follow a write in its group although apply holds the state, so that they cannot be measured.
 const UNMEASURED_READS_MIN: usize = 8;
 
 /// What a group puts into the log.
@@ -35,10 +35,20 @@ pub(super) enum Content {
 pub(super) struct Plan {
     pub(super) content: Content,
     pub(super) slots: usize,
+    /// The client's commands, with each one of a transaction.
+    pub(super) commands: usize,
     pub(super) reads: usize,
     pub(super) request_bytes: usize,
     /// The expected size of the replies to its reads.
     pub(super) reply_bytes: usize,
+}
+
+impl Plan {
+    /// Returns how many of [`GROUP_REQUESTS_MAX`](super::GROUP_REQUESTS_MAX) it takes. A transaction has a slot for each of
+    /// its commands only if replies are on.
+    pub(super) fn requests(&self) -> usize {
+        self.slots.max(self.commands)
+    }
 }
 
 /// The keys of large writes, with their sizes. The state cannot show those values before the writes are applied.
@@ -83,15 +93,18 @@ impl<B: Backend> Session<B> {
     pub(super) fn plan_group(&self, bytes_max: usize) -> Plan {
         let slots = self.pending.slots();
         let usual = self.pending.read_reply_bytes();
-        let small = (bytes_max / (2 * GROUP_READS_MAX)).max(MEASURED_BYTES_MIN);
-        let largest = self.backend.context().memory.largest_entry_bytes();
+        let memory = &self.backend.context().memory;
+        // The reads that are not measured must fit together, also near the memory ceiling.
+        let negligible = MEASURED_BYTES_MIN.min(memory.group_reply_bytes_max() / GROUP_READS_MAX);
+        let small = (bytes_max / (2 * GROUP_READS_MAX)).max(negligible);
+        let largest = memory.largest_entry_bytes();
         let pending = LargeWrites::of(slots, self.pending.bytes());
         let written = |read: &Request| {
             let submitted = self.submitted.groups().map(|group| group.large_writes.bytes_for(read));
             submitted.fold(pending.bytes_for(read), usize::max)
         };
         let mut may_be_large = false;
-        let unmeasured = plan(slots, bytes_max, usual, |_, _, request| {
+        let unmeasured = plan(slots, bytes_max, usual, |_, _, request, _| {
             may_be_large |= largest.saturating_mul(request.len()) > small;
             written(request)
         });
@@ -99,7 +112,7 @@ impl<B: Backend> Session<B> {
             return unmeasured;
         }
         let measured = self.backend.try_with_state(|state| {
-            plan(slots, bytes_max, usual, |db, command, request| {
+            plan(slots, bytes_max, usual, |db, command, request, _| {
                 let args: ArgList<'_> = request.args().collect();
                 let args = Args::new(&args);
                 let at_most = work_bytes(state, db, command, args);
@@ -109,8 +122,14 @@ impl<B: Backend> Session<B> {
             })
         });
         measured.unwrap_or_else(|| {
-            plan(slots, bytes_max, usual, |_, _, request| {
-                largest.min(bytes_max / UNMEASURED_READS_MIN).max(written(request))
+            plan(slots, bytes_max, usual, |_, command, request, is_leading| {
+                let args: ArgList<'_> = request.args().collect();
+                let keys = quorate_commands::keys(command, Args::new(&args)).map_or(1, |keys| keys.len());
+                let at_most = largest.saturating_mul(keys);
+                // A read before the first write can take the read path, which costs no further commit.
+                let expected =
+                    if is_leading { at_most } else { at_most.min(bytes_max / UNMEASURED_READS_MIN) };
+                expected.max(written(request))
             })
         })
     }
@@ -121,18 +140,24 @@ pub(crate) fn is_plain_read(command: &Command) -> bool {
     command.cost.work == Work::Accounted && !command.keys.is_empty() && !command.runs_script
 }
 
-/// Takes slots while their replies fit into `bytes_max`. `size` gives that of a [plain read](is_plain_read).
+/// Takes slots while their replies fit into `bytes_max`. `size` gives that of a [plain read](is_plain_read), and is told
+/// whether it precedes the first write.
 fn plan(
     slots: &[Slot],
     bytes_max: usize,
     usual_bytes: usize,
-    mut size: impl FnMut(DbIndex, &Command, &Request) -> usize,
+    mut size: impl FnMut(DbIndex, &Command, &Request, bool) -> usize,
 ) -> Plan {
-    let mut size = |db, command: &Command, request: &Request| {
-        if !command.is_write() && is_plain_read(command) { size(db, command, request) } else { 0 }
-    };
     let mut plan = Plan::default();
     for (index, slot) in slots.iter().enumerate() {
+        let is_leading = plan.content == Content::Nothing && !slot.is_logged();
+        let mut size = |db, command: &Command, request: &Request| {
+            if !command.is_write() && is_plain_read(command) {
+                size(db, command, request, is_leading)
+            } else {
+                0
+            }
+        };
         let known_bytes = match (slot, plan.content) {
             // An action belongs to the request behind it.
             (Slot::Act(_), _) => continue,
@@ -163,9 +188,18 @@ fn plan(
             break;
         }
         let request_bytes = plan.request_bytes + request_bytes(slot);
-        plan = Plan { content, slots: index + 1, reads, request_bytes, reply_bytes };
+        let commands = plan.commands + command_count(slot);
+        plan = Plan { content, slots: index + 1, commands, reads, request_bytes, reply_bytes };
     }
     plan
+}
+
+fn command_count(slot: &Slot) -> usize {
+    match slot {
+        // With `MULTI` and `EXEC`.
+        Slot::Transaction(transaction) => transaction.commands.len() + 2,
+        _ => usize::from(slot.command().is_some()),
+    }
 }
 
 /// Returns the size of a read's reply in the present state, unless it exceeds [`OUTPUT_BYTES_PAUSE`].

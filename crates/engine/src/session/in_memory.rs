@@ -49,6 +49,7 @@ pub struct InMemoryBackend {
     admission: Mutex<Admission>,
     failures: Mutex<VecDeque<Failure>>,
     held: AtomicBool,
+    is_applying: AtomicBool,
     facts: Mutex<NodeFacts>,
 }
 
@@ -123,6 +124,7 @@ impl InMemoryBackend {
             admission: Mutex::default(),
             failures: Mutex::default(),
             held: AtomicBool::new(false),
+            is_applying: AtomicBool::new(false),
             facts: Mutex::new(NodeFacts { node: ORIGIN.node.0, ..NodeFacts::default() }),
         }
     }
@@ -136,6 +138,12 @@ impl InMemoryBackend {
     #[cfg(test)]
     pub(super) fn entries(&self) -> u64 {
         self.log.lock().last
+    }
+
+    /// Makes every attempt to look at the state without waiting fail, as on a busy node.
+    #[cfg(test)]
+    pub(super) fn keep_applying(&self) {
+        self.is_applying.store(true, Relaxed);
     }
 
     /// Makes the next read index request or write group fail. Calls queue up.
@@ -309,7 +317,7 @@ impl Backend for InMemoryBackend {
     }
 
     fn try_with_state<R>(&self, f: impl FnOnce(&State) -> R) -> Option<R> {
-        Some(self.with_state(f))
+        (!self.is_applying.load(Relaxed)).then(|| self.with_state(f))
     }
 
     fn context(&self) -> &ServerContext {

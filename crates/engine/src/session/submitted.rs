@@ -10,8 +10,9 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::grouping::{LargeWrites, Plan};
+use super::pushes::PushMarks;
 use super::unavailable::FallbackReply;
-use super::{GROUP_BYTES_MAX, GROUP_READS_MAX};
+use super::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX};
 use crate::clients::memory::Charge;
 use crate::clients::request_stats::ClassCounts;
 use crate::requests::chain::ChainLink;
@@ -52,6 +53,7 @@ pub(super) struct Submitted {
     next_link: ChainLink,
     held_bytes: usize,
     reply_bytes: usize,
+    requests: usize,
     reads: usize,
     completed: u64,
     has_unsent: bool,
@@ -67,6 +69,11 @@ impl Submitted {
         self.groups.iter().map(|(group, _)| group)
     }
 
+    #[inline]
+    pub(super) fn requests(&self) -> usize {
+        self.requests
+    }
+
     /// The memory that the groups hold.
     pub(super) fn held_bytes(&self) -> usize {
         self.held_bytes
@@ -76,6 +83,7 @@ impl Submitted {
     pub(super) fn is_full(&self, bytes_max: usize) -> bool {
         self.held_bytes >= GROUP_BYTES_MAX.min(bytes_max)
             || self.reply_bytes >= bytes_max
+            || self.requests >= GROUP_REQUESTS_MAX
             || self.reads >= GROUP_READS_MAX
     }
 
@@ -100,6 +108,7 @@ impl Submitted {
     pub(super) fn push(&mut self, group: SubmittedGroup, receipt: Receipt) {
         self.held_bytes += group.held_bytes();
         self.reply_bytes += group.plan.reply_bytes;
+        self.requests += group.plan.requests();
         self.reads += group.plan.reads;
         self.has_unsent = true;
         self.groups.push_back((group, receipt));
@@ -126,6 +135,7 @@ impl Submitted {
         let outcome = ready!(Pin::new(receipt).poll(context)).unwrap_or(Err(Failure::Unknown));
         self.held_bytes -= group.held_bytes();
         self.reply_bytes -= group.plan.reply_bytes;
+        self.requests -= group.plan.requests();
         self.reads -= group.plan.reads;
         self.completed += 1;
         Poll::Ready(self.groups.pop_front().map(|(group, _)| (group, outcome)))

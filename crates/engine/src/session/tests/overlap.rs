@@ -101,6 +101,9 @@ async fn the_queue_is_bounded() {
     assert!(!client.takes(&[&write]).await);
     assert!(!held("").await.takes(&["INCR n"; 1024]).await);
     assert!(!held("").await.takes(&["INCR n\nGET n"; 128]).await);
+    let half = "INCR n\n".repeat(GROUP_REQUESTS_MAX / 2);
+    assert!(held("").await.takes(&[&half]).await);
+    assert!(!held("").await.takes(&[&half, &half]).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -156,6 +159,34 @@ async fn only_small_reads_join_the_write_behind_them() {
         client.backend().limit_client_bytes(8 << 20);
         assert_eq!(client.takes(&["INCR n", &format!("{read}\nINCR n")]).await, joins, "{read}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unmeasured_reads_join_the_write_behind_them_only_if_they_cannot_be_large() {
+    let many = format!("MGET{}", " page".repeat(100));
+    for (page_bytes, read, joins) in [
+        (20_000, "GET page", true),
+        (20_000, "MGET a b", true),
+        (20_000, &many, false),
+        (2_000_000, "GET page", false),
+    ] {
+        let mut client = held(&format!("SETRANGE page {page_bytes} x")).await;
+        client.backend().limit_client_bytes(8 << 20);
+        client.backend().keep_applying();
+        let inputs = ["INCR n", &format!("{read}\nINCR n")];
+        assert_eq!(client.takes(&inputs).await, joins, "{read:.12} beside {page_bytes} bytes");
+    }
+}
+
+#[tokio::test]
+async fn an_unmeasured_read_behind_a_write_counts_all_its_keys() {
+    let mut client = TestClient::new();
+    client.backend().limit_client_bytes(8 << 20);
+    client.run("SETRANGE page 20000 x").await;
+    client.backend().keep_applying();
+    let reads = format!("MGET{}\n", " page".repeat(50)).repeat(20);
+    client.run(&format!("INCR n\n{reads}")).await;
+    assert_eq!(client.backend().rounds().0, 1, "the reads that do not fit into the group take a read index");
 }
 
 #[tokio::test(start_paused = true)]

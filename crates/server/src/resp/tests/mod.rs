@@ -3,6 +3,7 @@
 mod blocked;
 mod limits;
 mod memory;
+mod outstanding;
 mod stream;
 mod tls;
 

@@ -1,0 +1,71 @@
+//! How many requests of one pipeline another client can wait behind.
+
+use std::sync::Arc;
+
+use quorate_engine::session::{ClientOrigin, GROUP_REQUESTS_MAX, InMemoryBackend};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
+use tokio_util::sync::CancellationToken;
+
+use super::super::serve_stream;
+
+fn connect(backend: &Arc<InMemoryBackend>) -> BufReader<DuplexStream> {
+    let (near, far) = tokio::io::duplex(1 << 20);
+    let (reader, writer) = tokio::io::split(far);
+    let drain = CancellationToken::new();
+    tokio::spawn(serve_stream(Arc::clone(backend), ClientOrigin::default(), reader, writer, drain));
+    BufReader::new(near)
+}
+
+async fn send(stream: &mut BufReader<DuplexStream>, input: &str) {
+    stream.write_all(input.as_bytes()).await.unwrap();
+    // The paused clock advances only when all tasks are idle.
+    tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+}
+
+async fn line(stream: &mut BufReader<DuplexStream>) -> String {
+    let mut line = String::new();
+    assert_ne!(stream.read_line(&mut line).await.unwrap(), 0, "the connection was closed");
+    line.trim_end().to_owned()
+}
+
+/// Sends the inputs while nothing commits, and returns how many increments of `n` precede another client's write.
+async fn increments_ahead(backend: &Arc<InMemoryBackend>, inputs: &[&str]) -> usize {
+    let (mut job, mut other) = (connect(backend), connect(backend));
+    backend.hold();
+    for input in inputs {
+        send(&mut job, input).await;
+    }
+    send(&mut other, "INCRBY n 0\r\n").await;
+    backend.release();
+    let ahead = line(&mut other).await[1..].parse().unwrap();
+    send(&mut job, "CLIENT REPLY ON\r\nEVAL 'return {ok=\"total \" .. redis.call(\"GET\", \"n\")}' 0\r\n")
+        .await;
+    let total = format!("+total {}", inputs.concat().matches("INCR n").count());
+    while line(&mut job).await != total {}
+    ahead
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_has_at_most_the_requests_of_one_group_outstanding() {
+    let transaction = "MULTI\r\nINCR n\r\nINCR n\r\nEXEC\r\n";
+    for (first, unit, expected) in [
+        ("", "INCR n\r\n", GROUP_REQUESTS_MAX),
+        ("INCR n\r\n", "INCR n\r\n", GROUP_REQUESTS_MAX),
+        ("INCR n\r\nPING\r\n", "INCR n\r\nPING\r\n", GROUP_REQUESTS_MAX / 2),
+        (transaction, transaction, GROUP_REQUESTS_MAX / 2),
+        ("CLIENT REPLY OFF\r\n", transaction, GROUP_REQUESTS_MAX / 2),
+    ] {
+        let part = unit.repeat(300);
+        let inputs = [&[first][..], &[part.as_str(); 10]].concat();
+        let ahead = increments_ahead(&Arc::default(), &inputs).await;
+        assert!((expected - 4..=expected).contains(&ahead), "{ahead} of {first:?} and {unit:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_share_of_memory_lowers_the_outstanding_requests() {
+    let backend = Arc::<InMemoryBackend>::default();
+    backend.limit_client_bytes(4 << 20);
+    let ahead = increments_ahead(&backend, &["INCR n\r\n".repeat(100).as_str(); 30]).await;
+    assert!((100..GROUP_REQUESTS_MAX / 4).contains(&ahead), "{ahead}");
+}
