@@ -101,6 +101,8 @@ mutations! {
     SilentRejected "silent-rejected" "a write without a reply is rejected, and its connection stays open"
     SwapGroups "swap-groups" "a connection's group is queued before its previous one"
     RunBehindDroppedGroup "run-behind-dropped-group" "a group runs although an earlier one of its connection was dropped"
+    InvalidationDelayed "invalidation-delayed" "the invalidation of a client's own write waits for later replies"
+    TrackedEarly "tracked-early" "a read in a group is tracked before earlier changes of its key are delivered"
 
     // Transactions.
     WatchBlind "watch-blind" "a transaction runs although a watched key has changed"

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorate_commands::{Args, Command, LocalNode, PubsubEvent, State, Ticket};
 use quorate_keyspace::Keyspace;
+use quorate_mutations::Mutation;
 use quorate_raft::NodeId;
 use quorate_resp::{Protocol, Reply};
 use tokio::sync::oneshot;
@@ -83,7 +84,7 @@ impl<'a> ClientFrontend<'a> {
             is_own: false,
             is_awaited: false,
             handle: None,
-            calls: CallContext::new(&node.context, None),
+            calls: CallContext::in_log(&node.context),
             read_seed: 0,
             notifications: Vec::new(),
             replies: Vec::new(),
@@ -123,14 +124,20 @@ impl<'a> ClientFrontend<'a> {
                     reply.bounded(bytes_max, |reply| result = self.run_write(batch, slot, reply)).is_some();
                 result?;
             } else if let Slot::Act(act) = &mut slot {
-                batch.flush(self);
-                act.0.run(&mut self.notifications);
+                self.flush_effects(batch);
+                act.0.run(&mut self.notifications, replies.len());
+                if Mutation::TrackedEarly.is_on()
+                    && let Some(Notification::Read(read)) =
+                        self.notifications.pop_if(|last| matches!(last, Notification::Read(_)))
+                {
+                    self.node.context.notifications.tracking.record(&read);
+                }
             } else {
                 self.reads(batch.state()).run_slot(&mut slot, reply);
             }
         }
         if self.audience.trackers {
-            batch.flush(self);
+            self.flush_effects(batch);
             self.notifications.push(Notification::Author(None));
         }
         let own_time = (pending.sealed - pending.since) + (self.calls.last_end() - began);
@@ -158,6 +165,17 @@ impl<'a> ClientFrontend<'a> {
             );
         }
         Ok(())
+    }
+
+    /// Queues the notifications of all requests so far.
+    fn flush_effects(&mut self, batch: &mut Batch<'_>) {
+        self.notify_script_reads();
+        batch.flush(self);
+    }
+
+    /// A script may change the keys that it has read, so this precedes every invalidation.
+    fn notify_script_reads(&mut self) {
+        self.notifications.extend(self.calls.take_script_reads().map(Notification::Read));
     }
 
     /// Records the latency of a batch of this node whose groups have run.
@@ -255,8 +273,14 @@ impl Frontend for ClientFrontend<'_> {
                     PubsubEvent::Event(event) => subscribers.then_some(Notification::Event(event, classes)),
                 }));
             }
-            Effect::Invalidated(changes) => self.notifications.push(Notification::Changed(changes)),
-            Effect::Evicted(changes) => self.notifications.push(Notification::Evicted(changes)),
+            Effect::Invalidated(changes) => {
+                self.notify_script_reads();
+                self.notifications.push(Notification::Changed(changes));
+            }
+            Effect::Evicted(changes) => {
+                self.notify_script_reads();
+                self.notifications.push(Notification::Evicted(changes));
+            }
             Effect::ReplicaFeed(changes) => context.replicas.record_changes(&changes),
             Effect::SubscriptionCounts(node, state) if node == me.node => {
                 self.notifications.push(Notification::logged_counts(state, node));
@@ -306,7 +330,7 @@ impl Frontend for ClientFrontend<'_> {
             let groups = node.batcher.applied(sequence, batch.remaining());
             let sealed = groups.first().map(|group| group.sealed.into_std());
             // The first request's duration starts here.
-            self.calls = CallContext::new(&node.context, None);
+            self.calls = CallContext::in_log(&node.context);
             (self.is_own, self.is_awaited, self.read_seed) = (true, true, seed ^ index);
             let applying = self.calls.last_end();
             let takes_long =

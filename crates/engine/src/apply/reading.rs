@@ -10,6 +10,7 @@ use quorate_resp::Reply;
 
 use super::memory_gate;
 use crate::clients::call_stats::CallContext;
+use crate::clients::notifications::Notification;
 use crate::clients::trial_stats::TrialStats;
 use crate::requests::group::Slot;
 use quorate_machine::log::batch::RequestArgs;
@@ -51,8 +52,16 @@ impl<'a> ReadContext<'a> {
                 self.calls.count(transaction.command, took, &reply.as_bytes()[start..]);
             }
             Slot::Ready(bytes) => reply.raw(bytes),
-            // On the read path, a callback only registers tracked keys and emits no notifications.
-            Slot::Act(act) => act.0.run(&mut Vec::new()),
+            Slot::Act(act) => {
+                let mut notifications = Vec::new();
+                act.0.run(&mut notifications, start);
+                // The read path has no position among the queued notifications, and changes nothing.
+                for notification in notifications {
+                    if let Notification::Read(read) = notification {
+                        self.calls.context.notifications.tracking.record(&read);
+                    }
+                }
+            }
             _ => unreachable!("a replicated request never runs on the read path"),
         }
     }

@@ -5,7 +5,7 @@
 //! Only the node that received the command counts and logs it, and none of this affects the replicated state. Called by
 //! the apply task for writes, and by connection tasks for reads.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use super::acl_log::Context;
 use super::context::ServerContext;
 use super::latency;
 use super::notifications::monitors::{self, Issuer};
-use super::notifications::tracking::read_keys;
+use super::notifications::tracking::{TrackedRead, read_keys};
 use super::partial_scripts::is_raised;
 use super::registry::ConnectedClient;
 use super::stats::StatsIndex;
@@ -45,6 +45,10 @@ pub(crate) struct CallContext<'a> {
     has_script_written: Cell<bool>,
     /// Successful requests, which are added to the node's count at the end.
     successes: Cell<u64>,
+    /// Whether the requests run at their position in the log.
+    is_in_log: bool,
+    /// In the log, the keys that a tracking client's script has read.
+    script_reads: RefCell<Option<Box<TrackedRead>>>,
 }
 
 impl Drop for CallContext<'_> {
@@ -66,7 +70,33 @@ impl<'a> CallContext<'a> {
             obstacle: Cell::new(None),
             has_script_written: Cell::new(false),
             successes: Cell::new(0),
+            is_in_log: false,
+            script_reads: RefCell::new(None),
         }
+    }
+
+    /// Returns the context of the apply task, which must call [`CallContext::take_script_reads`].
+    pub(crate) fn in_log(context: &'a ServerContext) -> CallContext<'a> {
+        let mut calls = CallContext::new(context, None);
+        calls.is_in_log = true;
+        calls
+    }
+
+    /// Takes the keys that must be tracked for the scripts since the last call.
+    pub(crate) fn take_script_reads(&mut self) -> Option<Box<TrackedRead>> {
+        self.script_reads.get_mut().take()
+    }
+
+    fn track_script_read(&self, client: &ConnectedClient, keys: Vec<Bytes>) {
+        let tunables = self.context.tunables();
+        let (keys_max, limits) = (tunables.tracked_keys_max, tunables.output_limits);
+        if !self.is_in_log {
+            return self.context.notifications.tracking.remember(client.id, &keys, keys_max, &limits);
+        }
+        let mut reads = self.script_reads.borrow_mut();
+        reads
+            .get_or_insert_with(|| Box::new(TrackedRead::new(client.id, Vec::new(), keys_max, limits)))
+            .extend(keys, client.memory.node.common_bytes_max());
     }
 
     /// Returns when the previous request ended.
@@ -211,13 +241,7 @@ impl LocalNode for CallContext<'_> {
         if client.tracks_script_reads.load(Relaxed) {
             let keys: Vec<Bytes> = read_keys(command, args);
             if !keys.is_empty() {
-                let tunables = self.context.tunables();
-                notifications.tracking.remember(
-                    client.id,
-                    &keys,
-                    tunables.tracked_keys_max,
-                    &tunables.output_limits,
-                );
+                self.track_script_read(client, keys);
             }
         }
     }

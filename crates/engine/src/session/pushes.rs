@@ -2,11 +2,15 @@
 //!
 //! A push is written after every reply that was produced before it was taken from [`crate::clients::push_queue`]. While
 //! groups are submitted, pushes are taken only between their replies, up to a recorded position of that queue.
+//!
+//! As in Redis, an invalidation directly follows the reply to the write that has caused it, in the same output. A client
+//! may use its cache as soon as it has that reply.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
+use quorate_mutations::Mutation;
 
 use super::Session;
 use super::backend::Backend;
@@ -17,6 +21,18 @@ use crate::requests::group::{Act, Slot};
 
 /// The pushes that an idle connection takes at a time.
 const TAKE_BYTES_MAX: usize = 256 * 1024;
+
+/// Where pushes belong among the replies of a group, once it is applied and its notifications are delivered.
+#[derive(Debug, Default)]
+pub(super) struct PushMarks(Mutex<Vec<PushMark>>);
+
+#[derive(Debug)]
+struct PushMark {
+    /// The size of the replies before this position in the log.
+    reply_bytes: usize,
+    /// The end of the push queue there.
+    end: u64,
+}
 
 impl<B: Backend> Session<B> {
     fn listens(&self) -> bool {
@@ -36,36 +52,61 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Outputs the pushes of all applied entries, before the connection ends, or changes its protocol or subscriptions.
+    /// Outputs the pushes of all applied entries, unless they must wait for the replies to submitted groups.
     pub(super) fn finish_pushes(&mut self) {
         self.drain_pushes();
         self.take_pushes();
     }
 
-    /// Ends a group with an action that records how many pushes precede that position in the log.
-    pub(super) fn mark_pushes(&self, slots: &mut Vec<Slot>) -> Option<Arc<AtomicU64>> {
-        let mark: Arc<AtomicU64> = self.listens().then(Arc::default)?;
-        let (client, end) = (self.client.handle(), Arc::clone(&mark));
-        slots.push(Slot::Act(Act(Action::new(move |effects| {
-            effects.push(Notification::Subscribers(Box::new(move |_, _| {
-                end.store(client.push_queue.end(), Relaxed)
-            })));
-        }))));
-        Some(mark)
+    /// Adds actions that record how many pushes precede the end of a group, and for a tracking client that of each write.
+    pub(super) fn mark_pushes(&self, slots: &mut Vec<Slot>) -> Option<Arc<PushMarks>> {
+        let marks: Arc<PushMarks> = self.listens().then(Arc::default)?;
+        if self.tracking.is_on() {
+            if Mutation::InvalidationDelayed.is_on() && slots.iter().any(|slot| slot.command().is_some()) {
+                return None;
+            }
+            for slot in std::mem::take(slots) {
+                if slots.last().is_some_and(Slot::is_logged) {
+                    slots.push(self.mark(&marks));
+                }
+                slots.push(slot);
+            }
+        }
+        slots.push(self.mark(&marks));
+        Some(marks)
     }
 
-    /// Outputs the pushes that belong between a group's replies and the next ones.
-    pub(super) fn take_pushes_behind(&mut self, group: &SubmittedGroup) {
-        let mut end = group.pushes_on_arrival;
-        // An invalidation can end the tracking of a key that a later group has read already, and must follow that value.
-        let is_in_log_order = || {
-            group.plan.content == Content::Subscriptions
-                || self.has_outstanding() && !self.submitted.groups().any(|later| later.tracks_keys)
+    fn mark(&self, marks: &Arc<PushMarks>) -> Slot {
+        let (client, marks) = (self.client.handle(), Arc::clone(marks));
+        Slot::Act(Act(Action::new(move |effects, reply_bytes| {
+            effects.push(Notification::Subscribers(Box::new(move |_, _| {
+                if client.has_pushes() {
+                    marks.0.lock().push(PushMark { reply_bytes, end: client.push_queue.end() });
+                }
+            })));
+        })))
+    }
+
+    /// Outputs the replies of a group, with the pushes of its positions in the log.
+    pub(super) fn output_replies(&mut self, group: &SubmittedGroup, mut replies: Bytes) {
+        // Otherwise the connection takes the pushes at its own pace, while they stay shared with other subscribers.
+        let needs_order = || {
+            self.tracking.is_on() || group.plan.content == Content::Subscriptions || self.has_outstanding()
         };
-        if let Some(mark) = group.pushes_in_log.as_ref().filter(|_| is_in_log_order()) {
+        if let Some(marks) = group.pushes_in_log.as_ref().filter(|_| needs_order()) {
             self.backend.context().notifications.catch_up(&self.tunables.output_limits);
-            end = end.max(mark.load(Relaxed));
+            let (marks, total_bytes) = (std::mem::take(&mut *marks.0.lock()), replies.len());
+            for PushMark { reply_bytes, end } in marks {
+                let earlier = replies.split_to(reply_bytes.saturating_sub(total_bytes - replies.len()));
+                self.output.append(earlier, &self.client, self.backend.context());
+                self.take_pushes_until(end);
+            }
         }
+        self.output.append(replies, &self.client, self.backend.context());
+    }
+
+    /// Outputs the pushes before an earlier end of their queue.
+    pub(super) fn take_pushes_until(&mut self, end: u64) {
         if end > 0 {
             let pushes = self.client.push_queue.take_until(end);
             self.append_pushes(pushes);

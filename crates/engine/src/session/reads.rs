@@ -110,7 +110,9 @@ impl<B: Backend> Session<B> {
                     break;
                 }
                 done += 1;
-                if call.last_end() - started > READ_SLICE_DURATION || reply.len() >= bytes_max {
+                let is_over = call.last_end() - started > READ_SLICE_DURATION || reply.len() >= bytes_max;
+                // No invalidation may come between the tracking of a key and its value.
+                if is_over && !matches!(slot, Slot::Act(_)) {
                     break;
                 }
             }

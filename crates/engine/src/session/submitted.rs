@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
@@ -31,12 +30,9 @@ pub(super) struct SubmittedGroup {
     pub(super) started: Instant,
     /// It was predicted to change nothing.
     pub(super) is_no_op: bool,
-    /// It may register keys for client-side caching.
-    pub(super) tracks_keys: bool,
     /// The end of the push queue when the request behind it arrived.
     pub(super) pushes_on_arrival: u64,
-    /// The end of the push queue at the group's position in the log, once it is applied.
-    pub(super) pushes_in_log: Option<Arc<AtomicU64>>,
+    pub(super) pushes_in_log: Option<Arc<PushMarks>>,
     pub(super) _expected_replies: Option<Charge>,
 }
 

@@ -170,7 +170,7 @@ impl Change {
         let counts: SmallVec<[_; 1]> =
             names.iter().map(|name| (kind, name.clone(), if adds { 1 } else { -1 })).collect();
         let (client, guard) = (client.handle(), RecountGuard(Some(Arc::clone(notifications))));
-        let register = Action::new(move |effects| {
+        let register = Action::new(move |effects, _| {
             guard.disarm();
             effects.push(Notification::Subscribers(Box::new(move |subscribers, limits| {
                 // The user may have changed while the subscription was committing.

@@ -15,7 +15,7 @@ use super::backend::Backend;
 use super::pending::Pending;
 use super::{ConnectedClient, Registration, Tunables, remote_clients, signed};
 use crate::clients::notifications::tracking::read_keys;
-use crate::clients::notifications::{Action, Notification, Notifications, Tracker};
+use crate::clients::notifications::{Action, Notification, Notifications, TrackedRead, Tracker};
 use crate::requests::group::{Act, Slot};
 
 const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled";
@@ -220,7 +220,7 @@ impl Tracking {
         let is_tracked = mode.take_caching_choice();
         let id = client.id;
         if mode.options.noloop {
-            let author = Action::new(move |effects| effects.push(Notification::Author(Some(id))));
+            let author = Action::new(move |effects, _| effects.push(Notification::Author(Some(id))));
             pending.push(Slot::Act(Act(author)));
         }
         let (mut keys, mut has_script) = (Vec::new(), false);
@@ -231,15 +231,14 @@ impl Tracking {
         }
         if has_script {
             let client = client.handle();
-            let keep = Action::new(move |_| client.tracks_script_reads.store(is_tracked, Relaxed));
+            let keep = Action::new(move |_, _| client.tracks_script_reads.store(is_tracked, Relaxed));
             pending.push(Slot::Act(Act(keep)));
         }
         if keys.is_empty() || !is_tracked {
             return;
         }
-        let notifications = Arc::clone(&mode.notifications);
-        let (keys_max, limits) = (tunables.tracked_keys_max, tunables.output_limits);
-        let remember = Action::new(move |_| notifications.tracking.remember(id, &keys, keys_max, &limits));
+        let read = Box::new(TrackedRead::new(id, keys, tunables.tracked_keys_max, tunables.output_limits));
+        let remember = Action::new(move |effects, _| effects.push(Notification::Read(read)));
         pending.push(Slot::Act(Act(remember)));
     }
 }

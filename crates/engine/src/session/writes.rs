@@ -15,7 +15,7 @@ use std::task::Poll;
 use std::time::Instant;
 
 use bytes::Bytes;
-use quorate_commands::{Command, Error, Flag};
+use quorate_commands::Error;
 
 use super::backend::{Admission, Backend, ReadMode};
 use super::grouping::{Content, LargeWrites, Plan, is_plain_read};
@@ -117,7 +117,6 @@ impl<B: Backend> Session<B> {
             self.reject_pending(fallbacks, &Error::MemoryCeiling.to_string());
             return Flow::Continue;
         }
-        let is_tracked = |command: &Command| command.flags.has(Flag::Readonly) || command.runs_script;
         let group = SubmittedGroup {
             plan,
             large_writes: LargeWrites::of(&slots, plan.request_bytes),
@@ -125,7 +124,6 @@ impl<B: Backend> Session<B> {
             classes: count_classes(&slots),
             started: Instant::now(),
             is_no_op,
-            tracks_keys: self.tracking.is_on() && slots.iter().any(|slot| slot.any_command(is_tracked)),
             pushes_on_arrival: 0,
             pushes_in_log: self.mark_pushes(&mut slots),
             _expected_replies: (plan.reply_bytes >= COUNTED_CHUNK_BYTES_MIN)
@@ -140,13 +138,11 @@ impl<B: Backend> Session<B> {
                 return if flow == Flow::Close { flow } else { self.complete(group, Err(failure)) };
             }
         }
-        // New settings and users apply to the next request. A confirmation cannot wait for a tracked read behind it.
-        if changes_settings || plan.content == Content::Subscriptions && self.tracking.is_on() {
+        // New settings and users apply to the next request.
+        if changes_settings {
             let flow = Box::pin(self.collect(|_| true)).await;
-            if changes_settings {
-                self.reload_settings();
-                Box::pin(self.backend.context().key_accesses.caught_up()).await;
-            }
+            self.reload_settings();
+            Box::pin(self.backend.context().key_accesses.caught_up()).await;
             return flow;
         }
         Flow::Continue
@@ -178,7 +174,7 @@ impl<B: Backend> Session<B> {
         match outcome {
             Ok(replies) => {
                 self.pending.record_reply_bytes(replies.len(), group.plan.reads);
-                self.output.append(replies, &self.client, self.backend.context());
+                self.output_replies(&group, replies);
             }
             Err(failure) => {
                 // The client must get the error before a later write runs.
@@ -194,7 +190,7 @@ impl<B: Backend> Session<B> {
                 }
             }
         }
-        self.take_pushes_behind(&group);
+        self.take_pushes_until(group.pushes_on_arrival);
         Flow::Continue
     }
 }

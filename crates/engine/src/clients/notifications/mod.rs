@@ -35,7 +35,7 @@ use tokio::sync::Notify;
 
 use self::monitors::Monitors;
 pub(crate) use self::subscribers::Subscribers;
-pub(crate) use self::tracking::{Tracker, Tracking};
+pub(crate) use self::tracking::{TrackedRead, Tracker, Tracking};
 use crate::clients::memory::{Charge, ClientMemory};
 use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::{ClientRegistry, ConnectedClient};
@@ -50,7 +50,7 @@ const DELIVERY_BATCH_MAX: usize = 256;
 pub(crate) type SubscribersChange = Box<dyn FnOnce(&mut Subscribers, &OutputLimits) + Send>;
 
 /// The closure of an [`Action`].
-type Run = Box<dyn FnOnce(&mut Vec<Notification>) + Send + Sync>;
+type Run = Box<dyn FnOnce(&mut Vec<Notification>, usize) + Send + Sync>;
 
 /// An event for this node's clients that results from applying an entry.
 pub(crate) enum Notification {
@@ -58,6 +58,8 @@ pub(crate) enum Notification {
     Message(Message),
     /// A keyspace event, and the event classes that select its channels.
     Event(Event, EventClasses),
+    /// A tracking client has read keys, so only the following changes end their tracking.
+    Read(Box<TrackedRead>),
     /// Keys were changed.
     Changed(Changes),
     /// Keys were evicted for the next command. An eviction has no author, so `NOLOOP` does not suppress it.
@@ -85,6 +87,7 @@ impl Notification {
             Notification::Changed(changes) | Notification::Evicted(changes) => {
                 changes.keys.iter().map(|key| key.len() + size_of::<Box<[u8]>>()).sum()
             }
+            Notification::Read(read) => read.bytes(),
             _ => 0,
         };
         content + size_of::<Notification>()
@@ -100,18 +103,19 @@ impl Notification {
     }
 }
 
-/// A callback that runs when a request is applied, only on the node that received the request.
+/// A callback that runs when a request is applied, only on the node that received the request. It gets the size of its
+/// group's replies so far.
 pub(crate) struct Action(Option<Run>);
 
 impl Action {
-    pub(crate) fn new(run: impl FnOnce(&mut Vec<Notification>) + Send + Sync + 'static) -> Action {
+    pub(crate) fn new(run: impl FnOnce(&mut Vec<Notification>, usize) + Send + Sync + 'static) -> Action {
         Action(Some(Box::new(run)))
     }
 
     /// Runs the callback, at most once.
-    pub(crate) fn run(&mut self, effects: &mut Vec<Notification>) {
+    pub(crate) fn run(&mut self, effects: &mut Vec<Notification>, reply_bytes: usize) {
         if let Some(run) = self.0.take() {
-            run(effects);
+            run(effects, reply_bytes);
         }
     }
 }

@@ -146,6 +146,7 @@ impl Subscribers {
                 self.send(&message, limits);
             }
             Notification::Event(event, to) => self.announce(&event, to, limits),
+            Notification::Read(read) => tracking.record(&read),
             Notification::Changed(changes) => tracking.changed(&changes, self.author, limits),
             Notification::Evicted(changes) => tracking.changed(&changes, None, limits),
             Notification::Author(author) => self.author = author,

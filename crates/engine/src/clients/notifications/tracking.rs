@@ -1,12 +1,14 @@
 //! The invalidation table of client-side caching (`CLIENT TRACKING`): tracked keys and broadcast prefixes.
 //!
 //! `session::tracking` decides which reads count, and the keyspace's journal reports changes at apply. Invariants:
-//! - A key is remembered before it is read, under a lock that apply respects or on the apply task, so no change is
-//!   missed. An earlier change may cause a spurious invalidation.
+//! - On the read path, a key is remembered before it is read, under a lock that apply respects, so no change is missed.
+//!   An earlier change may cause a spurious invalidation.
+//! - A read in a group is remembered in log order with the changes. So an earlier change does not end its tracking, and
+//!   that change's invalidation may precede the value.
 //! - A key is invalidated once per read. At most `tracking-table-max-keys` keys are remembered, in a part of the
 //!   clients' share of memory; a key that is evicted from the table is invalidated.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -27,6 +29,9 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 /// The memory of a remembered key without its name, and of each of its readers.
 const KEY_BYTES: usize = 192;
 const READER_BYTES: usize = 16;
+
+/// The most memory for the keys that one script reads, until its entry is applied.
+const SCRIPT_READS_BYTES_MAX: usize = 16 << 20;
 
 /// This node's tracking clients.
 #[derive(Debug, Default)]
@@ -58,6 +63,41 @@ pub(crate) struct Tracker {
     pub(crate) bcast: bool,
     /// Do not invalidate keys that the client changes itself.
     pub(crate) noloop: bool,
+}
+
+/// The keys that one request of a tracking client has read.
+#[derive(Debug)]
+pub(crate) struct TrackedRead {
+    client: u64,
+    /// `None` if they did not fit into memory.
+    keys: Option<Vec<Bytes>>,
+    bytes: usize,
+    keys_max: usize,
+    limits: OutputLimits,
+}
+
+impl TrackedRead {
+    pub(crate) fn new(client: u64, keys: Vec<Bytes>, keys_max: usize, limits: OutputLimits) -> TrackedRead {
+        TrackedRead { client, bytes: bytes_of(&keys), keys: Some(keys), keys_max, limits }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Adds the keys of a script's command. Once they exceed `bytes_max`, the client gets an invalidation of all keys.
+    pub(crate) fn extend(&mut self, more: Vec<Bytes>, bytes_max: usize) {
+        let Some(keys) = &mut self.keys else { return };
+        self.bytes += bytes_of(&more);
+        keys.extend(more);
+        if self.bytes > bytes_max.min(SCRIPT_READS_BYTES_MAX) {
+            (self.keys, self.bytes) = (None, 0);
+        }
+    }
+}
+
+fn bytes_of(keys: &[Bytes]) -> usize {
+    keys.iter().map(|key| KEY_BYTES + key.len()).sum()
 }
 
 /// Tracking statistics for `INFO`.
@@ -128,6 +168,16 @@ impl Tracking {
         table.shrink(keys_max, keys, &self.clients, limits);
     }
 
+    /// Remembers the keys of a read, or invalidates the client's whole cache if they are unknown.
+    pub(crate) fn record(&self, read: &TrackedRead) {
+        let TrackedRead { client, keys, keys_max, limits, .. } = read;
+        if let Some(keys) = keys {
+            self.remember(*client, keys, *keys_max, limits);
+        } else if let Some(tracker) = self.table.lock().trackers.get(client) {
+            tracker.notify(None, &self.clients, limits);
+        }
+    }
+
     /// Shrinks the table to a new limit.
     pub(crate) fn limit(&self, keys_max: usize, limits: &OutputLimits) {
         if self.is_on() {
@@ -176,6 +226,10 @@ impl Table {
         } else {
             surplus
         };
+        if surplus == 0 {
+            return;
+        }
+        let new: HashSet<&Bytes> = new.iter().collect();
         let old = self.keys.keys().filter(|key| !new.contains(key));
         for key in old.take(surplus).cloned().collect::<Vec<_>>() {
             self.invalidate(&key, None, clients, limits);

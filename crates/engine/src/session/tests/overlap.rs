@@ -73,11 +73,40 @@ async fn confirmations_and_messages_keep_their_places_among_replies() {
     assert_eq!(release(&mut client).await, expected);
 }
 
+const INVALIDATED: &str = ">2|$10|invalidate|*1|$1|k|";
+
 #[tokio::test(start_paused = true)]
-async fn an_invalidation_never_precedes_the_value_whose_tracking_it_ends() {
+async fn an_invalidation_directly_follows_the_reply_to_its_write() {
     let mut client = held("HELLO 3\nCLIENT TRACKING ON\nGET k").await;
-    assert!(client.takes(&["INCR n", "SET k 1", "GET k\nINCR n"]).await);
-    assert_eq!(release(&mut client).await, ":1|+OK|$1|1|:2|>2|$10|invalidate|*1|$1|k|");
+    assert!(client.takes(&["INCR n", "SET k 1", "EVAL return(7) 0", "GET m\nINCR n"]).await);
+    client.backend().release();
+    assert_eq!(client.run("").await, format!(":1|+OK|{INVALIDATED}:7|_|:2|"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_invalidation_does_not_end_the_tracking_of_a_later_read() {
+    let script = "return(redis.call('GET','k'))";
+    for read in ["GET k".to_owned(), format!("EVAL {script} 0"), format!("EVAL_RO {script} 0")] {
+        let in_one_group = format!("SET k 1\n{read}\nINCR n");
+        for inputs in [&[in_one_group.as_str()][..], &["SET k 1", &format!("{read}\nINCR n")]] {
+            let mut client = held("HELLO 3\nCLIENT TRACKING ON\nGET k").await;
+            // The last of these may wait for the writes before it.
+            let (last, earlier) = inputs.split_last().unwrap();
+            assert!(client.takes(earlier).await);
+            let backend = client.backend();
+            let (replies, ()) = tokio::join!(biased; client.run(last), async { backend.release() });
+            assert_eq!(replies, format!("+OK|{INVALIDATED}$1|1|:1|"), "{inputs:?}");
+            TestClient::to(&backend).run("SET k 2").await;
+            assert_eq!(client.pushes(), INVALIDATED, "{inputs:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tracking_connection_keeps_submitting_behind_a_subscription() {
+    let mut client = held("HELLO 3\nCLIENT TRACKING ON").await;
+    assert!(client.takes(&["SUBSCRIBE c", "GET k\nSET k 1"]).await);
+    assert_eq!(release(&mut client).await, format!(">3|$9|subscribe|$1|c|:1|_|+OK|{INVALIDATED}"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -63,13 +63,49 @@ async fn every_way_of_reading_and_changing_counts() {
 #[tokio::test]
 async fn own_writes_invalidate_after_the_reply_unless_noloop() {
     let (mut one, _two) = two("").await;
-    assert_eq!(one.run("GET a\nSET a 1\nGET a").await, "_|+OK|$1|1|");
-    assert_eq!(one.pushes(), invalidated(&["a"]));
+    assert_eq!(one.run("GET a\nSET a 1\nGET a").await, format!("_|+OK|{}$1|1|", invalidated(&["a"])));
+    assert_eq!(one.pushes(), "");
     let (mut one, mut two) = self::two("NOLOOP").await;
     one.run("GET a\nGET b\nSET a 1").await;
     assert_eq!(one.pushes(), "");
     two.run("SET b 1").await;
     assert_eq!(one.pushes(), invalidated(&["b"]));
+}
+
+#[tokio::test]
+async fn every_kind_of_write_has_its_invalidation_before_the_next_reply() {
+    for (write, reply) in [
+        ("LPOP a", "$1|x|"),
+        ("BLPOP a 0", "*2|$1|a|$1|x|"),
+        ("EVAL return(redis.call('LPOP','a')) 0", "$1|x|"),
+        ("MULTI\nLPOP a\nEXEC", "+OK|+QUEUED|*1|$1|x|"),
+        ("MULTI\nLPOP a\nSELECT 0\nEXEC", "+OK|+QUEUED|+QUEUED|*2|$1|x|+OK|"),
+        ("CLIENT REPLY SKIP\nLPOP a", ""),
+    ] {
+        for (next, next_reply) in [("", ""), ("\nGET b", "_|"), ("\nPING\nINCR n", "+PONG|:1|")] {
+            let (mut one, _two) = two("").await;
+            one.run("RPUSH a x\nLLEN a").await;
+            let expected = format!("{reply}{}{next_reply}", invalidated(&["a"]));
+            assert_eq!(one.run(&format!("{write}{next}")).await, expected, "{write}{next}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_key_that_leaves_the_table_is_invalidated_after_its_value() {
+    let (mut one, _two) = two("").await;
+    one.run("CONFIG SET tracking-table-max-keys 1").await;
+    let replies = one.run("INCR n\nGET a\nINCR n\nGET b\nINCR n").await;
+    assert_eq!(replies, format!(":1|_|:2|_|:3|{}", invalidated(&["a"])));
+}
+
+#[tokio::test]
+async fn a_script_that_reads_more_keys_than_fit_invalidates_all() {
+    let (mut one, _two) = two("").await;
+    one.backend().limit_client_bytes(4 << 20);
+    let script = "for i = 1, 20000 do redis.call('EXISTS', i) end return redis.call('INCR', 'n')";
+    let replies = one.send([quorate_resp::Request::from_args(["EVAL", script, "0"])].into()).await;
+    assert_eq!(replies, format!(":1|{ALL}"));
 }
 
 #[tokio::test]
@@ -189,8 +225,8 @@ async fn a_script_tracks_the_keys_it_reads_not_those_it_declares() {
         assert_eq!(one.pushes(), expected, "{script}");
     }
     // A key that the script reads and then writes is invalidated too.
-    one.run("EVAL redis.call('get','a');return(redis.call('set','a',2)) 0").await;
-    assert_eq!(one.pushes(), invalidated(&["a"]));
+    let output = one.run("EVAL redis.call('get','a');return(redis.call('set','a',2)) 0").await;
+    assert_eq!(output, format!("+OK|{}", invalidated(&["a"])));
 
     // With `OPTIN`, only a script after `CLIENT CACHING YES` is tracked.
     one.run("CLIENT TRACKING OFF\nCLIENT TRACKING ON OPTIN").await;

@@ -65,8 +65,8 @@ async fn a_blocked_client_gets_pushes_at_once_and_in_log_order() {
             waiting.expect("$5\r\nafter\r\n").await;
         } else {
             waiting.expect(reply).await;
-            waiting.expect("$5\r\nafter\r\n").await;
             waiting.expect(&message("late")).await;
+            waiting.expect("$5\r\nafter\r\n").await;
         }
         drop(waiting);
         until_gone(&served, 1).await;
