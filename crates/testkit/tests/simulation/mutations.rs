@@ -18,7 +18,7 @@ use crate::services;
 use crate::worker::{SeedResult, Worker};
 
 /// The mutations of `quick`, which the first seeds find.
-const QUICK: [Mutation; 7] = [
+const QUICK: [Mutation; 8] = [
     Mutation::ConflictKept,
     Mutation::Unsynced,
     Mutation::SnapshotWithoutOrigins,
@@ -26,6 +26,7 @@ const QUICK: [Mutation; 7] = [
     Mutation::RepliesSwapped,
     Mutation::SwapGroups,
     Mutation::RunBehindDroppedGroup,
+    Mutation::InvalidationDelayed,
 ];
 /// The mutations that only service runs can find.
 const IN_SERVICES: [Mutation; 7] = [

@@ -2,6 +2,7 @@
 //!
 //! Each connection has its own key and channel. Its steps are named `a` to `z`, and a write appends its letter to the
 //! key. The value thus shows which writes ran, and in which order. [`crate::invariants::order`] checks it.
+//! Some connections keep the value in a client-side cache, which [`crate::invariants::cache`] checks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +12,7 @@ use quorate_chaos::{RequestError, Transport, message_payload};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::clients::{Clients, REPLY_TIMEOUT, RETRY_BACKOFF, SimConnection, open_stream};
-use crate::invariants::order;
+use crate::invariants::{cache, order};
 use crate::run::Run;
 use crate::sim::network;
 use crate::world::{Seeds, between};
@@ -29,6 +30,8 @@ const BURST_PAUSE_MAX: u64 = 100;
 pub(crate) enum Step {
     /// Selects RESP3, in which a subscriber may send any command.
     Hello,
+    /// Turns on client-side caching.
+    Track,
     Append,
     /// An append after `CLIENT REPLY SKIP`.
     SilentAppend,
@@ -61,6 +64,7 @@ impl Step {
         let (append, get) = (vec!["APPEND", key, letter], vec!["GET", key]);
         match self {
             Step::Hello => vec![vec!["HELLO", "3"]],
+            Step::Track => vec![vec!["CLIENT", "TRACKING", "ON"]],
             Step::Append => vec![append],
             Step::SilentAppend => vec![vec!["CLIENT", "REPLY", "SKIP"], append],
             Step::Get => vec![get],
@@ -81,6 +85,8 @@ enum Mix {
     Silent,
     /// Pub/Sub in addition to data.
     PubSub,
+    /// Data with a client-side cache, and Pub/Sub.
+    Cache,
 }
 
 /// The steps that were sent on one connection.
@@ -154,7 +160,15 @@ impl Pipeline {
         mut connection: SimConnection,
     ) -> Result<(), RequestError> {
         let seeds = &load.seeds;
-        let mix = seeds.pick(&[Mix::Data, Mix::Data, Mix::Silent, Mix::PubSub, Mix::PubSub]);
+        let mix = seeds.pick(&[
+            Mix::Data,
+            Mix::Data,
+            Mix::Silent,
+            Mix::PubSub,
+            Mix::PubSub,
+            Mix::Cache,
+            Mix::Cache,
+        ]);
         let is_impatient = mix != Mix::Silent && seeds.below(2) == 0;
         let reply_timeout = if is_impatient { between(seeds, 30, 500) } else { REPLY_TIMEOUT };
         let (mut outstanding, mut burst_start) = (0, Instant::now());
@@ -184,8 +198,15 @@ impl Pipeline {
 
     fn draw_step(&self, seeds: &Seeds, mix: Mix, outstanding: usize) -> Step {
         let changes = self.steps.iter().filter(|(_, step)| step.changes_subscription()).count();
-        match seeds.below(if mix == Mix::PubSub { 20 } else { 10 }) {
-            _ if mix == Mix::PubSub && self.steps.is_empty() => Step::Hello,
+        let kinds = match mix {
+            Mix::Data | Mix::Silent => 10,
+            Mix::PubSub | Mix::Cache => 20,
+        };
+        match seeds.below(kinds) {
+            _ if matches!(mix, Mix::PubSub | Mix::Cache) && self.steps.is_empty() => Step::Hello,
+            _ if mix == Mix::Cache && self.steps.len() == 1 => Step::Track,
+            10..18 if mix == Mix::Cache => Step::Get,
+            18 if mix == Mix::Cache => Step::Publish,
             _ if mix == Mix::Silent && outstanding > 0 => Step::SilentAppend,
             0..5 => Step::Append,
             5 => Step::SilentAppend,
@@ -202,7 +223,7 @@ impl Pipeline {
 async fn read_replies(connection: &mut SimConnection, outstanding: &mut usize) -> Result<(), RequestError> {
     while *outstanding > 0 {
         match connection.reply().await {
-            Ok(value) if message_payload(&value).is_some() => {}
+            Ok(value) if message_payload(&value).is_some() || cache::is_invalidation(&value) => {}
             Ok(_) | Err(RequestError::Rejected(_)) => *outstanding -= 1,
             Err(lost) => return Err(lost),
         }

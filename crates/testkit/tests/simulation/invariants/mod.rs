@@ -5,6 +5,7 @@
 
 pub(crate) mod beliefs;
 mod bounds;
+pub(crate) mod cache;
 mod clock_rate;
 mod completeness;
 pub(crate) mod deliveries;

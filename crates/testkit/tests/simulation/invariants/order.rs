@@ -13,6 +13,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_chaos::message_payload;
 use quorate_resp::Value;
 
+use super::cache;
 use super::losses::Loss;
 use crate::pipelines::{Pipeline, Step};
 
@@ -52,6 +53,7 @@ pub(crate) fn check(
         // A loss takes a suffix of the log, so it can contradict a reply but leaves no gap.
         if !output.iter().any(|(at, _)| may_be_lost(at)) {
             check_replies(&exchanges, value)?;
+            cache::check(pipeline, bytes.clone(), value)?;
         }
         // At the memory ceiling, a write fails when it is applied. As in Redis, that error can be lost or suppressed.
         if !has_memory_limit {
@@ -68,6 +70,7 @@ fn match_replies(pipeline: &Pipeline, mut output: BytesMut) -> Result<Vec<Exchan
         let value = Value::decode(&mut output).expect("a node writes valid RESP")?;
         match message_payload(&value) {
             Some(payload) => messages.push_str(payload),
+            None if cache::is_invalidation(&value) => {}
             None => return Some(value),
         }
     };
@@ -100,6 +103,7 @@ fn check_replies(exchanges: &[Exchange], value: &str) -> Result<(), String> {
         let has_run = value.contains(*letter);
         let is_right = match step {
             Step::Hello => reply.as_map().is_some(),
+            Step::Track => reply.as_str() == Some("OK"),
             Step::Subscribe => is_push("subscribe"),
             Step::Unsubscribe => is_push("unsubscribe"),
             _ if exchange.error().is_some() => !has_run,
