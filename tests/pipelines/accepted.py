@@ -34,15 +34,13 @@ class Output:
         return [frame for _, frame in sorted(everything, key=lambda pair: pair[0])]
 
     def align_with(self, redis: "Output") -> None:
-        """Moves late pushes to their places in Redis' output. A push that is early, missing or reordered still differs.
+        """Moves late messages to their places in Redis' output. One that is early, missing or reordered still differs.
 
-        Quorate writes the pushes of a log entry after all its replies.
+        Quorate writes the messages of a group after all its replies. Invalidations must have the places of Redis.
         """
         for index, ((due, _), (place, message)) in enumerate(zip(redis.messages, self.messages, strict=False)):
             if due < place and not any(map(is_barrier, self.replies[due:place])):
                 self.messages[index] = due, message
-        places = {push[2]: due for due, push in redis.invalidations}
-        self.invalidations = [(min(place, places.get(push[2], place)), push) for place, push in self.invalidations]
 
 
 def kind(frame: Frame) -> Frame:
