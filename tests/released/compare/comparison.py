@@ -14,6 +14,9 @@ import doctor
 import eviction
 import frequencies
 import host
+import mixed_interactive
+import mixed_memory
+import mixed_tracking
 import operations
 import power_cut
 import resources
@@ -21,7 +24,7 @@ import scripts
 import timeouts
 from checks import Check
 from differences import Difference, differences, result_at
-from reasons import REDIS, Reason
+from reasons import REDIS, Reason, numbers
 
 CHECKS = [
     commands.CHECK,
@@ -32,6 +35,9 @@ CHECKS = [
     frequencies.CHECK,
     resources.CHECK,
     doctor.CHECK,
+    mixed_interactive.CHECK,
+    mixed_memory.CHECK,
+    mixed_tracking.CHECK,
     *disturbances.CHECKS,
     *timeouts.CHECKS,
     power_cut.CHECK,
@@ -56,6 +62,12 @@ def select(parts: list[str]) -> list[Check]:
     return [check for check in CHECKS if {check.name, check.name.split("/")[0]} & set(parts)]
 
 
+def releases_needed(version: str, checks: list[Check], reasons: list[Reason]) -> set[str]:
+    """Returns the release itself, and the earlier ones that check its reasons in these checks."""
+    restored = (reason for reason in reasons if reason.part and version in reason.releases)
+    return {version} | {reason.as_in for reason in restored if set(select([reason.part])) & set(checks)}
+
+
 class Comparison(NamedTuple):
     version: str
     subject: pathlib.Path
@@ -64,6 +76,9 @@ class Comparison(NamedTuple):
     def run(self, checks: list[Check]) -> dict[Difference, Verdict]:
         found = {}
         for check in checks:
+            if numbers(self.version) < numbers(check.since):
+                print(f"{self.version}, {check.name}: compared only with {check.since} and later", flush=True)
+                continue
             start, verdicts = time.monotonic(), self.confirmed(check)
             count = len(check.probes(binary_of(self.version), self.subject, 0))
             print(

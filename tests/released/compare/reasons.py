@@ -25,6 +25,7 @@ class Reason:
     now: str | None = None
     as_in: str | None = None
     no_redis: str | None = None
+    part: str | None = None
 
     def __post_init__(self) -> None:
         if self.kind not in KINDS:
@@ -33,6 +34,8 @@ class Reason:
             raise ValueError(f"the reason for {self.probe!r} needs `now`, or it would also explain a later change")
         if (self.kind == "restored") != (self.as_in is not None):
             raise ValueError(f"the reason for {self.probe!r} needs `as_in` if it is `restored`, and only then")
+        if (self.kind == "restored") != (self.part is not None):
+            raise ValueError(f"the reason for {self.probe!r} needs `part` if it is `restored`, and only then")
         if self.as_in and any(numbers(self.as_in) >= numbers(release) for release in self.releases):
             raise ValueError(f"the reason for {self.probe!r} needs an `as_in` that is older than its releases")
         if self.no_redis and self.kind != "corrected":

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from comparison import Comparison, binary_of, select
+from comparison import Comparison, binary_of, releases_needed, select
 from differences import ABSENT, result_at
 from reasons import Reason
 
@@ -20,6 +20,8 @@ class Known(NamedTuple):
 
 
 APPENDED = "script: items appended during pairs"
+STALE = "with tracking, sent after a write: scripts/invalidation"
+REJECTED = "at a memory limit, during a script: large reads before a write/errors"
 KNOWN = {
     "0.3.0": Known(
         "0.2.0",
@@ -41,7 +43,14 @@ KNOWN = {
             Reason("corrected", "Redis has a third result.", ["0.2.0"], "script: order of pairs"),
             Reason("corrected", "Redis has a result.", ["0.2.0"], "script: order of next", ".*", no_redis="It has."),
             Reason("corrected", "Redis has no result.", ["0.2.0"], "mode: rdb-file"),
-            Reason("restored", "0.1.0 has another result.", ["0.2.0"], "http: POST /v1/backups.*", as_in="0.1.0"),
+            Reason(
+                "restored",
+                "0.1.0 has another result.",
+                ["0.2.0"],
+                "http: POST /v1/backups.*",
+                as_in="0.1.0",
+                part="operations",
+            ),
         ],
     ),
     "0.4.0": Known(
@@ -76,7 +85,14 @@ KNOWN = {
         },
         [
             Reason("corrected", "Redis agrees with 0.3.0.", ["0.3.0"], APPENDED),
-            Reason("restored", "0.2.0 agrees with 0.4.0, but Redis does not.", ["0.3.0"], APPENDED, as_in="0.2.0"),
+            Reason(
+                "restored",
+                "0.2.0 agrees with 0.4.0, but Redis does not.",
+                ["0.3.0"],
+                APPENDED,
+                as_in="0.2.0",
+                part="scripts",
+            ),
         ],
     ),
     "0.5.0": Known(
@@ -107,7 +123,28 @@ KNOWN = {
         [Reason("corrected", "Redis agrees with 0.4.0.", ["0.4.0"], "power cut: AUTH/ends")],
         (("disturbances/power-cut", "power cut: worker"),),
     ),
+    "0.6.0": Known(
+        "0.5.0",
+        ["mixed"],
+        {
+            "at a memory limit, in a slow commit: GETEX/replies": False,
+            "at a memory limit, in a slow commit: LMOVE/replies": False,
+            "beside a client: small writes/requests waited behind": False,
+            "beside a client: scripts/requests waited behind": False,
+            STALE: False,
+            "with tracking, sent after a write: alternating reads and writes/invalidation": False,
+            REJECTED: False,
+        },
+        [Reason("corrected", "Redis agrees with 0.5.0.", ["0.5.0"], probe) for probe in (STALE, REJECTED)],
+        (("mixed/tracking", "with tracking, sent with a write: small writes/invalidation"),),
+    ),
 }
+
+
+def releases_of(version: str, reasons: list[Reason]) -> set[str]:
+    """Returns the releases that the self-test of this one runs."""
+    known = KNOWN[version]
+    return {version} | releases_needed(known.before, select(known.parts), reasons + known.false_reasons)
 
 
 def run(versions: list[str], reasons: list[Reason]) -> int:

@@ -7,7 +7,7 @@ import signal
 import sys
 
 import self_test
-from comparison import CHECKS, Comparison, binary_of, select, unexplained
+from comparison import CHECKS, Comparison, binary_of, releases_needed, select, unexplained
 from harness import QUORATE
 from reasons import Reason, load_reasons
 
@@ -46,10 +46,16 @@ def main() -> int:
     if unknown := set(versions) - set(known):
         parser.error(f"invalid version {unknown.pop()}: expected one of {', '.join(known)}")
     reasons = load_reasons(HERE / "reasons.toml")
+    if unknown := {reason.part for reason in reasons if reason.part} - set(PARTS):
+        parser.error(f"invalid part {unknown.pop()} in reasons.toml: expected one of {', '.join(PARTS)}")
     if args.build_only:
-        witnesses = [reason.as_in for reason in reasons if reason.as_in and set(versions) & set(reason.releases)]
-        for version in RELEASES if args.self_test else versions + witnesses:
-            binary_of(version)
+        for version in versions:
+            if args.self_test:
+                needed = self_test.releases_of(version, reasons)
+            else:
+                needed = releases_needed(version, select(args.part or PARTS), reasons)
+            for release in sorted(needed):
+                binary_of(release)
         return 0
     # As for a backup job that reads the node's files through their group.
     os.umask(0o027)
