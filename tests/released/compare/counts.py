@@ -12,9 +12,10 @@ from checks import Probe, pair_by_name
 # The key of a result's counts.
 COUNTS = "counts"
 BEHIND = "requests waited behind"
-# A write may wait behind this many more requests than on the release: a full group of 1,024, and a step of a job.
-# A release that commits a kind of request one at a time has a count near 0, so a factor would forbid any batching.
-BEHIND_MARGIN = 1100
+# A write may wait behind one group, even if the release commits such requests one at a time.
+GROUP_REQUESTS = 1024
+# A job records its progress only after each step.
+BEHIND_MARGIN = 100
 
 
 def pair(old: dict[str, Any], new: dict[str, Any]) -> Iterator[Probe]:
@@ -23,7 +24,7 @@ def pair(old: dict[str, Any], new: dict[str, Any]) -> Iterator[Probe]:
         old_counts, new_counts = (result[COUNTS] for result in results)
         before, after = ({key: value for key, value in result.items() if key != COUNTS} for result in results)
         if BEHIND in old_counts and BEHIND in new_counts:
-            is_more = new_counts[BEHIND] > old_counts[BEHIND] + BEHIND_MARGIN
+            is_more = new_counts[BEHIND] > max(old_counts[BEHIND], GROUP_REQUESTS) + BEHIND_MARGIN
             before[BEHIND], after[BEHIND] = "as the release", "far more" if is_more else "as the release"
         if before != after:
             print_once(f"  {name}: {new_counts}, and {old_counts} on the release")
