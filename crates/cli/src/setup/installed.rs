@@ -1,6 +1,6 @@
 //! The files that a host has, and its record of the bundles that it has installed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -73,14 +73,16 @@ impl Installed {
         }
         self.config = Some(valid);
         let is_named = |name: &str| overwrite.iter().any(|named| named == name || named == CONFIG);
-        let others = BTreeSet::from_iter(self.invalid_settings().filter(|name| !is_named(name)));
-        let Some(first) = others.first() else { return Ok(()) };
-        let name = if others.len() == 1 { first } else { CONFIG };
+        if self.invalid_settings().all(is_named) {
+            return Ok(());
+        }
         let numbers = Vec::from_iter(self.invalid_lines.keys().map(usize::to_string)).join(", ");
         let (lines, them) = if self.invalid_lines.len() == 1 { ("line", "it") } else { ("lines", "them") };
+        let stop = if error.to_string().ends_with('?') { "" } else { "." };
+        // A setting's name would overwrite more: a valid duplicate, or the check of data-dir.
         Err(usage(format!(
-            "{error}; nothing was changed. Correct {lines} {numbers}. To delete {them} and use the bundle's settings, \
-             install with --replace --overwrite {name}"
+            "{error}{stop} Nothing was changed. Correct {lines} {numbers}. To delete {them} and use the bundle's \
+             settings instead, install with --replace --overwrite {CONFIG}"
         )))
     }
 

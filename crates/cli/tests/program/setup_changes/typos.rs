@@ -39,7 +39,7 @@ fn an_invalid_line_stops_the_installation_unless_it_is_overwritten() {
             for other in ["", "--replace", "--replace --overwrite peer-bind", "--certificates"] {
                 site.rejects_invalid(other, &line);
             }
-            site.rejects_invalid("--replace", flags);
+            site.rejects_invalid("--replace", "--replace --overwrite quorate.toml\n");
             site.rejects_install(flags, "pass --replace");
             let printed = site.install(&format!("--replace {flags}"));
             assert!(printed.contains("invalid or duplicate settings"), "{printed}");
@@ -55,7 +55,7 @@ fn overwriting_one_invalid_line_changes_no_other() {
     let site = Site::installed();
     let own = site.read("etc/quorate.toml").replace("peer-tls = \"yes\"\n", "");
     site.write("etc/quorate.toml", &format!("{own}archive = /mnt/share\nsentinel-names = [\n  own,\n]\n"));
-    site.rejects_invalid("--replace --overwrite archive", "--overwrite sentinel-names");
+    site.rejects_invalid("--replace --overwrite archive", "Nothing was changed");
     site.install("--replace --overwrite archive --overwrite sentinel-names");
     assert_eq!(site.read("etc/quorate.toml"), own);
 }
@@ -95,6 +95,7 @@ fn a_mistyped_data_dir_is_not_taken_for_a_move() {
     {
         site.write("etc/quorate.toml", &mistyped);
         site.rejects_invalid("--replace", &format!("line {number}"));
+        site.rejects_invalid("--replace", "--overwrite quorate.toml\n");
         site.rejects_install("--replace --overwrite quorate.toml", &format!("because line {number} of"));
     }
     site.write("etc/quorate.toml", &own.replace("/own\"", "/onw\""));
