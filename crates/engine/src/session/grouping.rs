@@ -126,9 +126,12 @@ impl<B: Backend> Session<B> {
                 let args: ArgList<'_> = request.args().collect();
                 let keys = quorate_commands::keys(command, Args::new(&args)).map_or(1, |keys| keys.len());
                 let at_most = largest.saturating_mul(keys);
-                // A read before the first write can take the read path, which costs no further commit.
+                // A read before the first write can take the read path, which costs no further commit. Later ones share a
+                // group for as long as the worst case fits into memory.
+                let may_share =
+                    !is_leading && at_most <= memory.group_reply_bytes_max() / (UNMEASURED_READS_MIN / 2);
                 let expected =
-                    if is_leading { at_most } else { at_most.min(bytes_max / UNMEASURED_READS_MIN) };
+                    if may_share { at_most.min(bytes_max / UNMEASURED_READS_MIN) } else { at_most };
                 expected.max(written(request))
             })
         })

@@ -146,6 +146,17 @@ impl InMemoryBackend {
         self.is_applying.store(true, Relaxed);
     }
 
+    /// Gives the cluster the memory ceiling of one voter with this much memory.
+    #[cfg(test)]
+    pub(super) fn limit_memory(&self, limit_bytes: u64) {
+        use quorate_machine::state::voter_memory::Report;
+        let memory = &mut self.shared.write().memory;
+        memory
+            .set_members(&quorate_raft::Members { voters: vec![[ORIGIN.node].into()], ..Default::default() });
+        let report = quorate_commands::MemoryReport { limit_bytes, data_bytes_max: None };
+        memory.apply(LEVEL, ORIGIN.node, Report::Memory(report));
+    }
+
     /// Makes the next read index request or write group fail. Calls queue up.
     pub fn fail_next(&self, failure: Failure) {
         self.failures.lock().push_back(failure);

@@ -218,6 +218,18 @@ async fn an_unmeasured_read_behind_a_write_counts_all_its_keys() {
     assert_eq!(client.backend().rounds().0, 1, "the reads that do not fit into the group take a read index");
 }
 
+#[tokio::test]
+async fn unmeasured_reads_fit_into_little_free_memory_on_either_side_of_a_write() {
+    let reads = format!("MGET{}\n", " page".repeat(200)).repeat(10);
+    for pipeline in [format!("{reads}INCR n"), format!("INCR n\n{reads}")] {
+        let mut client = TestClient::new();
+        client.backend().limit_memory(128 << 20);
+        client.run("SETRANGE page 20000 x").await;
+        client.backend().keep_applying();
+        assert_eq!(client.run(&pipeline).await.matches("*200|").count(), 10, "{pipeline:.20}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_poller_returns_to_the_read_path_after_a_write() {
     let mut client = held("").await;
