@@ -239,12 +239,22 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         }
         while !self.output.is_empty() {
             match self.output.write_some(&mut self.writer).now_or_never() {
+                Some(Err(_)) if self.has_left_requests() => {
+                    self.output = Output::default();
+                    self.publish_output_size();
+                }
                 Some(written) => self.on_write(written)?,
                 None => break,
             }
         }
         // Even with replies switched off, pending deliveries are complete once nothing is left to write.
         ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer)
+    }
+
+    /// Whether the client has closed behind requests that must still run, although it takes no replies. They do not if
+    /// the replies are large, or hold a popped element, which must be put back.
+    fn has_left_requests(&self) -> bool {
+        self.input_ended && !self.input.bytes.is_empty() && !self.unfinished && !self.client.has_unwritten()
     }
 
     /// Decodes and executes the buffered input. Returns false if there is none, or the output is full.

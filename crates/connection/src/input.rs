@@ -200,6 +200,8 @@ pub(crate) async fn read_ahead(
         let bytes_max = match (is_blocked, is_short) {
             (true, _) => tunables.request_bytes_max,
             (false, true) => 1,
+            // Far enough to see whether the client has closed behind a long pipeline of small writes.
+            (false, false) if client.is_backlogged() => READ_AHEAD_BYTES_MAX + meter.group_bytes_max(),
             (false, false) if partial_bytes == 0 => READ_AHEAD_BYTES_MAX,
             (false, false) => READ_AHEAD_BYTES_MAX + partial_bytes.min(meter.group_bytes_max()),
         };

@@ -9,8 +9,8 @@
 //!
 //! Invariants:
 //! - Replies are written in request order, with one write for all that are ready.
-//! - A connection's memory is bounded: input by the request size limit and [`READ_AHEAD_BYTES_MAX`], output by
-//!   [`OUTPUT_BYTES_MAX`] plus the replies of one `execute`, and push messages by the limit of the push queue.
+//! - A connection's memory is bounded: input by the request size limit, one group and [`READ_AHEAD_BYTES_MAX`], output
+//!   by [`OUTPUT_BYTES_MAX`] plus the replies of one `execute`, and push messages by the limit of the push queue.
 //! - All connections together stay within the clients' share of the node's memory (`meter`).
 //! - An idle connection holds no buffers.
 

@@ -113,6 +113,8 @@ pub struct ConnectedClient {
     pub(crate) broken_redirect: AtomicBool,
     /// Whether keys that the running script reads are tracked for it.
     pub(crate) tracks_script_reads: AtomicBool,
+    /// Its session waits because it has the most requests outstanding.
+    pub(crate) is_backlogged: AtomicBool,
     pub(crate) monitoring: AtomicBool,
     /// Set if the client is a Redis replica.
     pub(crate) replica: OnceLock<Arc<Replica>>,
@@ -241,6 +243,7 @@ impl ClientRegistry {
             tracks_by_prefix: AtomicBool::new(false),
             broken_redirect: AtomicBool::new(false),
             tracks_script_reads: AtomicBool::new(false),
+            is_backlogged: AtomicBool::new(false),
             monitoring: AtomicBool::new(false),
             replica: OnceLock::new(),
             subscriptions: Default::default(),
@@ -337,6 +340,12 @@ impl ConnectedClient {
     pub fn note_input_ended(&self) {
         self.input_ended.store(true, Relaxed);
         self.presence.note_left();
+    }
+
+    /// Returns whether further requests wait because too many are outstanding. For the connection's own task.
+    #[doc(hidden)]
+    pub fn is_backlogged(&self) -> bool {
+        self.is_backlogged.load(Relaxed)
     }
 
     /// Signals the connection's task to close it.

@@ -11,6 +11,7 @@
 //! - The queue exceeds its bounds by at most one group. The session then waits, and so reads no further input.
 
 use std::future::poll_fn;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Instant;
 
@@ -21,7 +22,7 @@ use super::backend::{Admission, Backend, ReadMode};
 use super::grouping::{Content, LargeWrites, Plan, is_plain_read};
 use super::submitted::{Submitted, SubmittedGroup};
 use super::unavailable::fallback_replies;
-use super::{COUNTED_CHUNK_BYTES_MIN, Flow, Session};
+use super::{COUNTED_CHUNK_BYTES_MIN, Flow, GROUP_REQUESTS_MAX, Session};
 use crate::requests::group::{Failure, RequestGroup, count_classes};
 
 impl<B: Backend> Session<B> {
@@ -74,7 +75,10 @@ impl<B: Backend> Session<B> {
         if self.submit(plan, is_no_op && !skips_log).await == Flow::Close {
             return Flow::Close;
         }
-        self.collect(|queue| queue.is_full(bytes_max)).await
+        self.client.is_backlogged.store(self.submitted.requests() >= GROUP_REQUESTS_MAX, Relaxed);
+        let flow = self.collect(|queue| queue.is_full(bytes_max)).await;
+        self.client.is_backlogged.store(false, Relaxed);
+        flow
     }
 
     /// Returns whether the slots before the first write join its group. That saves the write a wait for the submitted

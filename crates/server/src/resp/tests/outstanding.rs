@@ -1,8 +1,9 @@
 //! How many requests of one pipeline another client can wait behind.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
-use quorate_engine::session::{ClientOrigin, GROUP_REQUESTS_MAX, InMemoryBackend};
+use quorate_engine::session::{Backend, ClientOrigin, ConnectedClient, GROUP_REQUESTS_MAX, InMemoryBackend};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
 use tokio_util::sync::CancellationToken;
 
@@ -68,4 +69,20 @@ async fn a_small_share_of_memory_lowers_the_outstanding_requests() {
     backend.limit_client_bytes(4 << 20);
     let ahead = increments_ahead(&backend, &["INCR n\r\n".repeat(100).as_str(); 30]).await;
     assert!((100..GROUP_REQUESTS_MAX / 4).contains(&ahead), "{ahead}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_pipeline_runs_although_its_client_has_closed_without_reading() {
+    let backend = Arc::<InMemoryBackend>::default();
+    let (mut job, mut other) = (connect(&backend), connect(&backend));
+    backend.hold();
+    send(&mut job, &"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n".repeat(10_000)).await;
+    drop(job);
+    send(&mut other, "").await;
+    let has_left = |client: Arc<ConnectedClient>| client.input_ended.load(Relaxed);
+    assert!(backend.context().clients.get(1).is_some_and(has_left), "the rule for late writes must see that");
+    backend.release();
+    send(&mut other, "").await;
+    send(&mut other, "INCRBY n 0\r\n").await;
+    assert_eq!((line(&mut other).await.as_str(), backend.context().clients.len()), (":10000", 1));
 }
