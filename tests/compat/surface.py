@@ -1,4 +1,5 @@
-"""Compares surface.txt with rustdoc's JSON output in DIRECTORY. Both modes fail if a released item is broken.
+"""Compares surface.txt with rustdoc's JSON output in DIRECTORY. Both modes fail if a released item is broken, or if
+a new one is visible outside the documented API.
 
 surface.py DIRECTORY            also fails if the list is out of date
 surface.py DIRECTORY VERSION    rewrites the list, with the unreleased items under VERSION
@@ -15,6 +16,8 @@ from reachable import EXHAUSTIVE, REQUIRED, TRAIT, Api, Fact, Reachable, exporte
 
 LIST = Path(__file__).with_name("surface.txt")
 NEXT, HIDDEN, SEPARATOR = "next", "hidden", " | "
+# Applications depend on these directly.
+DOCUMENTED_CRATES = ("quorate_tls::",)
 HEADER = """\
 # Every item that an application can reach from the library `quorate`, with all its features. `tests/compat/renew`
 # generates this list from rustdoc, and `tests/compat/check` verifies it. The columns are status, path and facts.
@@ -61,6 +64,17 @@ def breaks(released: dict[Fact, str], current: set[Fact]) -> Iterator[str]:
             yield f"{path}: a new required item of a released trait"
 
 
+def undocumented(released: dict[Fact, str], current: set[Fact], api: Api) -> list[str]:
+    """Returns the new items that an application can reach, although the library documents neither them nor their owner."""
+    documented = {api.path(export.key) for export in api.library.exports if not export.is_hidden}
+
+    def is_documented(path: str) -> bool:
+        return path in documented or ("::" in path and is_documented(path.rpartition("::")[0]))
+
+    new = {path for path, _ in current} - {path for path, _ in released}
+    return sorted(path for path in new if not is_documented(path) and not path.startswith(DOCUMENTED_CRATES))
+
+
 def render(versions: dict[Fact, str], hidden: set[str]) -> str:
     rows = collections.defaultdict(list)
     for (path, fact), version in sorted(versions.items(), key=lambda row: (row[0][1].startswith("impl"), row)):
@@ -81,6 +95,9 @@ def main() -> None:
     released = read_released(listed, api)
     if broken := dict.fromkeys(breaks(released, current)):
         sys.exit("\n".join([*broken, "these changes break applications: see docs/compatibility.md"]))
+    if internals := undocumented(released, current, api):
+        remedy = "make these items pub(crate) or #[doc(hidden)], or export and document them in the library"
+        sys.exit("\n".join([*internals, f"the library's guarantee would grow by accident: {remedy}"]))
     paths = {path for path, _ in current}
     text = render({fact: released.get(fact, version or NEXT) for fact in current}, set(exported_names(api)) - paths)
     if version:

@@ -6,10 +6,11 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from reachable import Api, Reachable
-from surface import breaks, read_released, render
+from reachable import Api, Fact, Reachable
+from surface import breaks, read_released, render, undocumented
 
 LIBRARY = """
+pub use quorate_inner::Open;
 pub struct Node(quorate_inner::Target);
 impl std::ops::Deref for Node {
     type Target = quorate_inner::Target;
@@ -56,10 +57,15 @@ def describe(*edits: tuple[str, str]) -> Api:
         return Api(Path(directory))
 
 
-def messages(*edits: tuple[str, str]) -> str:
+def before_and_after(*edits: tuple[str, str]) -> tuple[dict[Fact, str], set[Fact], Api]:
     listed = render(dict.fromkeys(Reachable(describe(), PROGRAM).facts, "1.0.0"), set())
     api = describe(*edits)
-    return "\n".join(breaks(read_released(listed, api), Reachable(api, PROGRAM).facts))
+    return read_released(listed, api), Reachable(api, PROGRAM).facts, api
+
+
+def messages(*edits: tuple[str, str]) -> str:
+    released, current, _ = before_and_after(*edits)
+    return "\n".join(breaks(released, current))
 
 
 class Changes(unittest.TestCase):
@@ -91,6 +97,17 @@ class Changes(unittest.TestCase):
             ("pub enum Mode", "pub use self::Gear as Mode; pub enum Gear"),
         )
         self.assertEqual(found, "")
+
+    def test_only_the_documented_api_may_grow(self) -> None:
+        found = undocumented(
+            *before_and_after(
+                ("{ First }", "{ First, Second } impl Open { pub fn added(&self) -> Unreachable { todo!() } }"),
+                ("pub fn resize", "pub const LEVEL: u32 = 9; #[doc(hidden)] pub fn hidden() {} pub fn resize"),
+                ("pub struct Closed", "#[doc(hidden)] impl State { pub const NEW: u32 = 9; } pub struct Closed"),
+                ("pub enum Mode", "#[derive(Debug)] pub enum Mode"),
+            )
+        )
+        self.assertEqual(found, ["quorate_inner::Target::LEVEL", "quorate_inner::Unreachable"])
 
 
 if __name__ == "__main__":

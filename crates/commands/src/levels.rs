@@ -17,11 +17,13 @@ pub struct Feature {
 }
 
 macro_rules! levels {
-    ($($level:literal { $($(#[doc = $doc:literal])+ $name:ident;)+ })+) => {
-        /// The feature levels from which features apply.
-        impl State {
-            $($($(#[doc = $doc])+ pub const $name: u32 = $level;)+)+
-        }
+    ($($(#[$attribute:meta])* $level:literal { $($(#[doc = $doc:literal])+ $name:ident;)+ })+) => {
+        $(
+            $(#[$attribute])*
+            impl State {
+                $($(#[doc = $doc])+ pub const $name: u32 = $level;)+
+            }
+        )+
 
         /// All features, by ascending level.
         pub const FEATURES: &[Feature] =
@@ -32,6 +34,7 @@ macro_rules! levels {
 /// The highest feature level that this binary supports.
 pub const FEATURE_LEVEL_MAX: u32 = FEATURES[FEATURES.len() - 1].level;
 
+// A level after 8 needs `#[doc(hidden)]`, or the library would guarantee its constants.
 levels! {
     2 {
         /// [Pending deliveries](decisions/0024-pending-deliveries.md): an element that a blocking command has popped
