@@ -96,6 +96,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "resp", "server", "settings", "tls",
         ],
     ),
+    ("test-features", &["mutations"]),
     ("conformance", &["commands", "keyspace", "resp"]),
     (
         "testkit",
@@ -231,9 +232,10 @@ fn imports(text: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// Mutations (deliberate bugs) are compiled in only for the testkit, and no shipped crate depends on the testkit.
+/// Mutations (deliberate bugs) are compiled in only for the crates of tests, and no shipped crate depends on those.
 #[test]
 fn no_shipped_crate_enables_mutations() {
+    const FOR_TESTS: [&str; 2] = ["testkit", "test-features"];
     let plain = ["quorate-mutations.workspace = true", "name = \"quorate-mutations\""];
     let path = "quorate-mutations = { path = \"crates/mutations\", version = ";
     let mut found = Vec::new();
@@ -244,12 +246,24 @@ fn no_shipped_crate_enables_mutations() {
             let is_path = line.strip_prefix(path).is_some_and(|rest| !rest.contains("features"));
             !plain.contains(line) && !is_path
         });
-        if manifest != "crates/testkit/Cargo.toml" {
+        if FOR_TESTS.iter().all(|krate| manifest != format!("crates/{krate}/Cargo.toml")) {
             found.extend(enabling.map(|line| format!("{manifest}: {line}")));
         }
     }
-    let on_testkit = |krate: &String| dependencies(krate).iter().any(|name| name == "quorate-testkit");
-    found.extend(crates().into_iter().filter(on_testkit).map(|krate| format!("{krate} -> quorate-testkit")));
+    for krate in crates() {
+        let is_for_tests =
+            |name: &String| name.strip_prefix("quorate-").is_some_and(|to| FOR_TESTS.contains(&to));
+        found.extend(
+            dependencies(&krate).into_iter().filter(is_for_tests).map(|name| format!("{krate} -> {name}")),
+        );
+    }
+    // Without `-p`, a build has the features of `test-features`. Mutations also need debug assertions.
+    let manifest: Table = read("Cargo.toml").parse().expect("a valid manifest");
+    for profile in ["release", "dist"] {
+        if manifest["profile"][profile].to_string().contains("debug-assertions") {
+            found.push(format!("the profile {profile} sets debug-assertions"));
+        }
+    }
     assert_none("dependencies that could enable mutations in a release", &found);
 }
 
