@@ -79,30 +79,42 @@ fn a_removed_node_disconnects_the_clients_that_wait_for_it() {
 
 #[test]
 fn logins_info_the_doctor_and_a_shutdown_do_not_wait_for_a_script() {
-    for (eval, is_queued) in [("EVAL", false), ("EVAL_RO", false), ("EVAL_RO", true)] {
-        let mut cluster = start_cluster(1, &["--drain-max", "1s"]);
-        let mut runaway = cluster.client(0);
-        call_ok(&mut runaway, &["CLIENT", "SETNAME", "report"]);
-        call_ok(&mut runaway, &["CONFIG", "SET", "script-max-steps", "10000000000", "requirepass", "secret"]);
-        let transaction: [&[&str]; 4] =
-            [&["MULTI"], &["SELECT", "0"], &[eval, "while true do end", "0"], &["EXEC"]];
-        runaway.send(if is_queued { &transaction } else { &transaction[2..3] }).unwrap();
-        let finding = wait_for("the doctor names the script", || {
-            finding_in(&cluster.nodes[0].get("/v1/doctor/full").expect("a diagnosis"), "long-command")
-        });
-        assert_eq!(finding["sources"][0], format!("{eval} \"while true do end\" from 127.0.0.1 (report)"));
-        let mut writer = cluster.client(0);
-        call_ok(&mut writer, &["AUTH", "secret"]);
-        writer.send(&[&["SET", "key", "value"]]).unwrap();
-        let trouble = wait_for("the node is not ready", || cluster.nodes[0].get("/readyz").err());
-        assert!(trouble.contains(&format!("{eval} is still running")), "{trouble}");
+    assert_nothing_waits_for("EVAL", false);
+}
 
-        let mut client = cluster.client(0);
-        assert!(matches!(client.call(&["HELLO", "2", "AUTH", "default", "secret"]), Ok(Value::Array(_))));
-        assert_eq!(client.text(&["PING"]).as_deref(), Some("PONG"));
-        assert!(client.text(&["INFO"]).is_some_and(|info| info.contains("connected_clients:3")));
-        cluster.stop(0);
-    }
+#[test]
+fn logins_info_the_doctor_and_a_shutdown_do_not_wait_for_a_read_only_script() {
+    assert_nothing_waits_for("EVAL_RO", false);
+}
+
+#[test]
+fn logins_info_the_doctor_and_a_shutdown_do_not_wait_for_a_script_in_a_transaction() {
+    assert_nothing_waits_for("EVAL_RO", true);
+}
+
+fn assert_nothing_waits_for(eval: &str, is_queued: bool) {
+    let mut cluster = start_cluster(1, &["--drain-max", "1s"]);
+    let mut runaway = cluster.client(0);
+    call_ok(&mut runaway, &["CLIENT", "SETNAME", "report"]);
+    call_ok(&mut runaway, &["CONFIG", "SET", "script-max-steps", "10000000000", "requirepass", "secret"]);
+    let transaction: [&[&str]; 4] =
+        [&["MULTI"], &["SELECT", "0"], &[eval, "while true do end", "0"], &["EXEC"]];
+    runaway.send(if is_queued { &transaction } else { &transaction[2..3] }).unwrap();
+    let finding = wait_for("the doctor names the script", || {
+        finding_in(&cluster.nodes[0].get("/v1/doctor/full").expect("a diagnosis"), "long-command")
+    });
+    assert_eq!(finding["sources"][0], format!("{eval} \"while true do end\" from 127.0.0.1 (report)"));
+    let mut writer = cluster.client(0);
+    call_ok(&mut writer, &["AUTH", "secret"]);
+    writer.send(&[&["SET", "key", "value"]]).unwrap();
+    let trouble = wait_for("the node is not ready", || cluster.nodes[0].get("/readyz").err());
+    assert!(trouble.contains(&format!("{eval} is still running")), "{trouble}");
+
+    let mut client = cluster.client(0);
+    assert!(matches!(client.call(&["HELLO", "2", "AUTH", "default", "secret"]), Ok(Value::Array(_))));
+    assert_eq!(client.text(&["PING"]).as_deref(), Some("PONG"));
+    assert!(client.text(&["INFO"]).is_some_and(|info| info.contains("connected_clients:3")));
+    cluster.stop(0);
 }
 
 #[test]
