@@ -36,7 +36,7 @@ jobs:
       - if: github.event_name != 'schedule'
         run: .ci/run
 
-      # The check takes longer than a job may, so each night resumes from the last one's record.
+      # The check takes longer than a job may, so each night resumes the pass in the last one's record.
       - if: github.event_name == 'schedule'
         uses: actions/cache/restore@v4
         with:

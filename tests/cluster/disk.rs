@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::load::{Load, increments};
 use crate::{ok, other_nodes, prepare_cluster, snapshot_all, wait_writable};
 
-/// Reports that this test cannot run here, in the form that `.ci/steps` collects. The test harness would capture
+/// Reports that this test cannot run here, in the form that `.ci/run` collects. The test harness would capture
 /// `eprintln!`.
 fn report_not_run(reason: &str) {
     let line = format!("\nNOT RUN: {}: {reason}\n", std::thread::current().name().unwrap_or("a test"));

@@ -7,7 +7,7 @@ use std::{fs, io::Write, process::Command, sync::Arc};
 use quorate_storage::{DataDir, DataDirOptions, ErrorKind, Executor, Log, LogEngineKind, NodeId, RealDisk};
 use support::*;
 
-/// Reports that this test cannot run here, in the form that `.ci/steps` collects. The test harness would capture
+/// Reports that this test cannot run here, in the form that `.ci/run` collects. The test harness would capture
 /// `eprintln!`.
 fn report_not_run(reason: &str) {
     let line = format!("\nNOT RUN: {}: {reason}\n", std::thread::current().name().unwrap_or("a test"));

@@ -1,7 +1,7 @@
 """Writes docs/results.md from the record and `results.template.md`, and copies its marked parts to the README.
+Also updates the durations in tests/README.md.
 
-Invariant: only results for the current sources appear, and kept ones, which the overview lists with their commit.
-A step that has neither is named.
+Invariant: only results of the current pass appear, each with its commit. A step without one is named.
 
 Between double braces, the template has one of these:
 
@@ -16,9 +16,12 @@ import pathlib
 import re
 from collections.abc import Iterator
 
-from plan import ROOT, Plan
-from record import FLAKY, MEASURED, MISSING, OUTDATED, PASSED, Entry, Record
-from sources import GENERATED, PAGE, README
+import history
+from history import DURATION, GENERATED, PAGE, README, SUITES
+from record import MEASURED, MISSING, Entry, Record
+from runner import PASSED
+from step import ROOT, Step
+from table import PRODUCT
 
 TEMPLATE = pathlib.Path(__file__).with_name("results.template.md")
 PLACEHOLDER = re.compile(r"\{\{ (.*?)(?:( @)| ~ (.*?)(?: => (.*?))?)? \}\}")
@@ -39,25 +42,19 @@ GROWN_RATIO_MIN = 3
 # Each step "an hour of faults" is one half of that hour.
 HALF_HOUR_SECONDS = 1800
 
-STALE = (MISSING, OUTDATED)
 NO_RESULT = "no current result"
-KEPT = (
-    "These results are from an earlier commit of this release. The binary has changed since, "
-    "but not its crates `raft`, `storage`, `machine` and `engine`:"
-)
 
 
 class NoResult(Exception):
-    """A step has not passed on the current sources. The message is for the page."""
+    """A step has not passed in this pass. The message is for the page."""
 
 
 class Results:
     """The current results, as Markdown."""
 
-    def __init__(self, plan: Plan, record: Record) -> None:
-        self.states = {name: record.state(name) for name in plan.checks}
-        self.entries = {name: record.entries[name] for name, state in self.states.items() if state not in STALE}
-        self.kept = {name: entry.commit for name, entry in self.entries.items() if record.is_kept(name)}
+    def __init__(self, checks: dict[str, Step], record: Record) -> None:
+        self.record, self.states = record, {name: record.state(check) for name, check in checks.items()}
+        self.entries = {name: record.entries[name] for name, state in self.states.items() if state != MISSING}
         machines = dict.fromkeys(entry.machine for entry in self.entries.values())
         self.machines = {machine: number for number, machine in enumerate(machines, 1)}
 
@@ -77,8 +74,8 @@ class Results:
 
     def has_passed(self, name: str) -> bool:
         if name not in self.states:
-            raise SystemExit(f"{TEMPLATE.name} cites '{name}': expected a step of .ci/run --list")
-        return self.states[name] in (PASSED, MEASURED, FLAKY)
+            raise SystemExit(f"{TEMPLATE.name} cites '{name}': expected a step of table.py")
+        return name in self.entries and self.entries[name].result == PASSED
 
     def passed(self, name: str) -> Entry:
         if not self.has_passed(name):
@@ -109,14 +106,21 @@ class Results:
         return f"`{command}`, at `{entry.commit[:8]}` on machine {self.machines[entry.machine]}"
 
     def overview(self) -> str:
-        counts = collections.Counter(f"with {NO_RESULT}" if state in STALE else state for state in self.states.values())
+        counts = collections.Counter(
+            f"with {NO_RESULT}" if state == MISSING else state for state in self.states.values()
+        )
         text = (
             f"Of {len(self.states)} checks: {', '.join(f'{count} {state}' for state, count in counts.most_common())}."
         )
         text += "\n" + "".join(f"\n- Machine {number}: {machine}" for machine, number in self.machines.items())
-        if self.kept:
-            text += f"\n\n{KEPT}\n" + "".join(f"\n- {name}, at `{commit[:8]}`" for name, commit in self.kept.items())
         return text
+
+    def candidate(self) -> str:
+        record = self.record
+        text = f"The candidate of version {record.version} is `{record.candidate[:8]}`."
+        fixes = history.commits(record.candidate, record.commit, PRODUCT)
+        lines = "".join(f"\n- `{commit[:8]}` {subject}" for commit, subject in fixes)
+        return f"{text} These commits have changed the product since:\n{lines}" if fixes else text
 
     def not_run(self) -> str:
         lines = [f"- {line} (“{name}”)" for name, entry in self.entries.items() for line in entry.not_run]
@@ -205,11 +209,11 @@ class Results:
         )
 
     def fuzzing(self) -> str:
-        names = self.group("guided fuzzing: ")
-        inputs = [int(self.find(name, r"^#(\d+)\s+DONE")[0]) for name in names]
+        name = "guided fuzzing"
+        inputs = [int(count) for count in self.find(name, r"^\S+: (\d+) inputs")]
         return (
-            f"None of {len(names)} parsers failed, with {min(inputs):,} to {max(inputs):,} inputs each. "
-            f"Method: {self.method(names[0])}, and likewise for each parser."
+            f"None of {len(inputs)} parsers failed, with {min(inputs):,} to {max(inputs):,} inputs each. "
+            f"Method: {self.method(name)}."
         )
 
     def hours(self) -> str:
@@ -253,15 +257,16 @@ class Results:
         return f"The benchmark leaves out {', '.join(f'`{name}`' for name in names).replace('|', ' ')}."
 
     def exceptions(self) -> str:
-        """The checks that did not pass at their first attempt."""
+        """The checks that have not passed, and every failure of this version."""
         names = collections.defaultdict(list)
         for name, state in self.states.items():
             if state not in (PASSED, MEASURED):
-                names[NO_RESULT if state in STALE else state].append(f"“{name}”")
-            elif failures := self.entries[name].failures:
-                causes = ", ".join(dict.fromkeys(str(failure["cause"]) for failure in failures))
-                names["passed only when repeated"].append(f"“{name}”, at attempt {len(failures) + 1} ({causes})")
+                names[NO_RESULT if state == MISSING else state].append(f"“{name}”")
         lines = [f"- **{state.capitalize()}:** {'; '.join(checks)}" for state, checks in names.items()]
+        for failure in self.record.failures:
+            lines.append(
+                f"- “{failure.step}” failed at `{failure.commit[:8]}`: {failure.cause or 'the cause is unknown.'}"
+            )
         return "\n".join(lines) or "Every check passed at its first attempt."
 
 
@@ -301,7 +306,24 @@ def readme_with_summary(readme: str, page: str) -> str:
     return GENERATED.sub(lambda part: parts[part[1]], readme)
 
 
-def write_results(plan: Plan, record: Record) -> None:
-    page = Results(plan, record).page(TEMPLATE.read_text())
+def with_durations(suites: str, checks: dict[str, Step], record: Record) -> str:
+    """Gives each row of the table the duration of the first step that runs its command, if possible without options."""
+
+    def row_with_duration(row: re.Match[str]) -> str:
+        command = cells(row[0])[2].strip("`")
+        steps = [step for step in checks.values() if f"{step.command} ".startswith(f"{command} ")]
+        step = min(steps, key=lambda step: step.command != command, default=None)
+        entry = record.entries.get(step.name) if step else None
+        minutes = (
+            "–" if not entry or entry.result != PASSED else "< 1" if entry.seconds < 60 else round(entry.seconds / 60)
+        )
+        return DURATION.sub(f"| {minutes} |", row[0])
+
+    return re.sub(f"^.*{DURATION.pattern}", row_with_duration, suites, flags=re.MULTILINE)
+
+
+def write_results(checks: dict[str, Step], record: Record) -> None:
+    page = Results(checks, record).page(TEMPLATE.read_text())
     (ROOT / PAGE).write_text(page)
     (ROOT / README).write_text(readme_with_summary((ROOT / README).read_text(), page))
+    (ROOT / SUITES).write_text(with_durations((ROOT / SUITES).read_text(), checks, record))
