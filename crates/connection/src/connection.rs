@@ -24,7 +24,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
-use quorate_engine::session::{Backend, ConnectedClient, Flow, ServerContext, Session};
+use quorate_engine::session::{Backend, ConnectedClient, Flow, OUTPUT_BYTES_PAUSE, ServerContext, Session};
 use quorate_resp::{Decoder, ProtocolError, Request};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::time::Sleep;
@@ -254,7 +254,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
     /// Whether the client has closed behind requests that must still run, although it takes no replies. They do not if
     /// the replies are large, or hold a popped element, which must be put back.
     fn has_left_requests(&self) -> bool {
-        self.input_ended && !self.input.bytes.is_empty() && !self.unfinished && !self.client.has_unwritten()
+        let has_large_replies = self.unfinished || self.output.bytes() >= OUTPUT_BYTES_PAUSE;
+        self.input_ended && !self.input.bytes.is_empty() && !has_large_replies && !self.client.has_unwritten()
     }
 
     /// Decodes and executes the buffered input. Returns false if there is none, or the output is full.

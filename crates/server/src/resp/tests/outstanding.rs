@@ -86,3 +86,22 @@ async fn a_long_pipeline_runs_although_its_client_has_closed_without_reading() {
     send(&mut other, "INCRBY n 0\r\n").await;
     assert_eq!((line(&mut other).await.as_str(), backend.context().clients.len()), (":10000", 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_pipeline_of_a_closed_client_ends_at_a_popped_element_or_a_large_reply() {
+    for request in ["BLPOP jobs 0", "GET page"] {
+        let backend = Arc::<InMemoryBackend>::default();
+        let (mut job, mut other) = (connect(&backend), connect(&backend));
+        send(&mut other, "RPUSH jobs a\r\nSETRANGE page 2000000 x\r\n").await;
+        assert_eq!([line(&mut other).await, line(&mut other).await], [":1", ":2000001"]);
+        backend.hold();
+        let increments = "INCR n\r\n".repeat(2 * GROUP_REQUESTS_MAX);
+        send(&mut job, &format!("{increments}{request}\r\n{increments}INCR last\r\n")).await;
+        drop(job);
+        send(&mut other, "").await;
+        backend.release();
+        send(&mut other, "").await;
+        send(&mut other, "LLEN jobs\r\nEXISTS last\r\n").await;
+        assert_eq!([line(&mut other).await, line(&mut other).await], [":1", ":0"], "{request}");
+    }
+}
