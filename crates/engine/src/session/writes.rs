@@ -8,7 +8,7 @@
 //!
 //! Invariants:
 //! - A read runs in a group, or after all submitted groups and before the next one is submitted.
-//! - The queue exceeds its bounds by at most one group. The session then waits, and so reads no further input.
+//! - The queue exceeds its bounds by at most one group. The session then waits, and so takes no further request.
 
 use std::future::poll_fn;
 use std::sync::atomic::Ordering::Relaxed;
