@@ -1,5 +1,6 @@
 //! The hosts of a site run. Each runs a node with its services, and a client that keeps writing new keys.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -27,8 +28,23 @@ pub(super) struct Write {
     pub(super) sent: Duration,
     /// The time of the node's state when the reply arrived, which is not before the write's own.
     pub(super) time_ms: i64,
-    /// Otherwise its node may have proposed it to two leaders.
-    pub(super) is_within_term: bool,
+}
+
+/// The keys whose write has reached at most one leader: it was acknowledged, or its node ended, in the term of its start.
+type KeysOfOneTerm = Arc<Mutex<BTreeSet<String>>>;
+
+/// A write without a reply. A crash drops it too.
+struct Outstanding<'a> {
+    key: Option<String>,
+    term: u64,
+    node: &'a Node,
+    keys: &'a KeysOfOneTerm,
+}
+
+impl Drop for Outstanding<'_> {
+    fn drop(&mut self) {
+        self.keys.lock().extend(self.key.take().filter(|_| self.node.facts().term == self.term));
+    }
 }
 
 /// A file, and the cluster that wrote it.
@@ -44,6 +60,7 @@ pub(super) struct Host {
     pub(super) backup: Arc<Mutex<Option<Backup>>>,
     /// The node lists only itself, as that of `Node::open` does.
     pub(super) is_single: Arc<AtomicBool>,
+    pub(super) keys_of_one_term: KeysOfOneTerm,
     pub(super) starts_at: Option<Duration>,
     /// Since when it has had power.
     pub(super) up_since: Option<Duration>,
@@ -64,13 +81,14 @@ impl Host {
             has_exited: Arc::default(),
             backup: Arc::default(),
             is_single: Arc::default(),
+            keys_of_one_term: Arc::default(),
             starts_at: None,
             up_since: Some(Duration::ZERO),
         };
         let (disk, shared, has_exited) = (host.disk.clone(), host.services.clone(), host.has_exited.clone());
         let (seeds, writes, backup) = (seeds.clone(), writes.clone(), host.backup.clone());
         let pace = DiskLatency::new(&seeds, Duration::from_millis(3));
-        let is_single = host.is_single.clone();
+        let (is_single, keys) = (host.is_single.clone(), host.keys_of_one_term.clone());
         let keeps_log = seeds.below(3) > 0;
         sim.add(number, 0, move || {
             let mut options = world::options(number, SECOND_SITE - 1, Quotas::default());
@@ -106,8 +124,8 @@ impl Host {
                 }));
             }
             let archive = store.clone().map(|store| Archive::simulated(store));
-            let (shared, has_exited, seeds, writes) =
-                (shared.clone(), has_exited.clone(), seeds.clone(), writes.clone());
+            let (shared, has_exited, seeds, writes, keys) =
+                (shared.clone(), has_exited.clone(), seeds.clone(), writes.clone(), keys.clone());
             async move {
                 let system: Arc<dyn FileSystem> = Arc::new(SimFiles::default());
                 let files = Files::open(&settings, &system, false).expect("no file is named");
@@ -115,7 +133,7 @@ impl Host {
                 let services = quorate_server::services::start(&settings, config, environment).await;
                 let services = Arc::new(services.expect("the peer port is free"));
                 *shared.lock() = Some(services.clone());
-                tokio::spawn(keep_writing(number, services.node().clone(), seeds, writes));
+                tokio::spawn(keep_writing(number, services.node().clone(), seeds, writes, keys));
                 services.until_restart().await;
                 services.stop(false).await;
                 services.node().stop().await;
@@ -167,17 +185,27 @@ impl Host {
     }
 }
 
-async fn keep_writing(number: u32, node: Node, seeds: Arc<Seeds>, writes: Arc<Mutex<Vec<Write>>>) {
+async fn keep_writing(
+    number: u32,
+    node: Node,
+    seeds: Arc<Seeds>,
+    writes: Arc<Mutex<Vec<Write>>>,
+    keys: KeysOfOneTerm,
+) {
     use quorate_engine::session::Backend as _;
     let client = node.client();
     loop {
         let (key, sent) = (format!("{number}-{:x}", seeds.draw()), sim::now());
-        let term = node.facts().term;
-        if client.set(key.clone(), "1").await.is_ok() {
-            let is_within_term = node.facts().term == term;
+        let mut outstanding =
+            Outstanding { key: Some(key.clone()), term: node.facts().term, node: &node, keys: &keys };
+        let is_acknowledged = client.set(key.clone(), "1").await.is_ok();
+        // After a timeout, the node may still resend it.
+        outstanding.key.take_if(|_| !is_acknowledged);
+        drop(outstanding);
+        if is_acknowledged {
             let cluster = u128::from_str_radix(&node.facts().cluster, 16).expect("it has a cluster");
             let time_ms = node.with_state(|state| state.clock.0);
-            writes.lock().push(Write { key, node: number, cluster, sent, time_ms, is_within_term });
+            writes.lock().push(Write { key, node: number, cluster, sent, time_ms });
         }
         tokio::time::sleep(between(&seeds, 20, 400)).await;
     }

@@ -417,7 +417,7 @@ impl SiteRun {
         let kept = keys_of(&self.node(survivors[0]).ok_or("the successor is down")?);
         // The successor may have a former leader's uncommitted copy of a write, and a fenced node the next leader's.
         let has_one_entry =
-            |key: &&String| self.writes.lock().iter().any(|write| write.key == **key && write.is_within_term);
+            |key: &&String| self.hosts.values().any(|host| host.keys_of_one_term.lock().contains(*key));
         if let Some(key) = listed.intersection(&kept).find(has_one_entry) {
             return Err(format!("the key {key} is listed as stranded, but the successor has it"));
         }
