@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_archive::Archive;
+use quorate_engine::session::Backend as _;
 use quorate_engine::{Membership, Node};
 use quorate_server::ServeOptions;
 use quorate_server::services::{Environment, FileSystem, Files, Services};
@@ -192,7 +193,6 @@ async fn keep_writing(
     writes: Arc<Mutex<Vec<Write>>>,
     keys: KeysOfOneTerm,
 ) {
-    use quorate_engine::session::Backend as _;
     let client = node.client();
     loop {
         let (key, sent) = (format!("{number}-{:x}", seeds.draw()), sim::now());
