@@ -34,7 +34,7 @@ use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::input::{Input, read_ahead};
+use crate::input::{Input, READ_AHEAD_BYTES_MAX, read_ahead};
 use crate::latch::{Latch, Timer};
 use crate::login_limits::LoginLimits;
 use crate::meter::Meter;
@@ -244,10 +244,6 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         }
         while !self.output.is_empty() {
             match self.output.write_some(&mut self.writer).now_or_never() {
-                Some(Err(_)) if self.has_left_requests() => {
-                    self.output = Output::default();
-                    self.publish_output_size();
-                }
                 Some(written) => self.on_write(written)?,
                 None => break,
             }
@@ -256,11 +252,25 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer)
     }
 
-    /// Whether the client has closed behind requests that must still run, although it takes no replies. They do not if
-    /// the replies are large, or hold a popped element, which must be put back.
-    fn has_left_requests(&self) -> bool {
-        let has_large_replies = self.unfinished || self.output.bytes() >= OUTPUT_BYTES_PAUSE;
-        self.input_ended && !self.input.bytes.is_empty() && !has_large_replies && !self.client.has_unwritten()
+    /// Drops the replies to a client that has closed, so that the rest of its requests can run. Ends the connection if
+    /// that rest exceeds what is read ahead, the replies are large, or they hold a popped element, which must be put back.
+    fn on_failed_write(&mut self) -> Result<(), End> {
+        if self.unfinished || self.output.bytes() >= OUTPUT_BYTES_PAUSE || self.client.has_unwritten() {
+            return Err(End::Disconnected);
+        }
+        let bytes_max = READ_AHEAD_BYTES_MAX + self.meter.group_bytes_max();
+        while !self.input_ended && self.input.bytes.len() < bytes_max {
+            let read = poll_fn(|context| self.input.poll_read(&mut self.reader, context, false));
+            // Nothing more can arrive.
+            let read = read.now_or_never().and_then(Result::ok).unwrap_or(0);
+            self.on_read(Ok(read));
+        }
+        if !self.input_ended || self.input.bytes.is_empty() {
+            return Err(End::Disconnected);
+        }
+        self.output = Output::default();
+        self.publish_output_size();
+        Ok(())
     }
 
     /// Decodes and executes the buffered input. Returns false if there is none, or the output is full.
@@ -297,7 +307,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                 self;
             let (client, over_soft_limit) = (&*self.client, &mut self.over_soft_limit);
             let context = backend.context();
-            let stats = &context.stats;
+            let (stats, mut is_writable) = (&context.stats, true);
             let mut execute =
                 pin!(session.execute_until_input(requests, arrival, overlaps.then_some(&has_input)));
             loop {
@@ -308,8 +318,16 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                     flow = execute.as_mut() => break flow,
                     () = &mut *killed => return Err(End::Killed),
                     () = drained_while_blocked(client, drain) => return Err(End::AfterReplies),
-                    written = output.write_some(writer), if !output.is_empty() => {
-                        let written = written.map_err(|_| End::Disconnected)?;
+                    written = output.write_some(writer), if is_writable && !output.is_empty() => {
+                        let Ok(written) = written else {
+                            if client.is_blocked() {
+                                return Err(End::Disconnected);
+                            }
+                            // The next write fails too, once these requests have run.
+                            is_writable = false;
+                            client.presence.note_left();
+                            continue;
+                        };
                         stats.writes.fetch_add(u64::from(written > 0), Relaxed);
                         stats.output_bytes.fetch_add(written as u64, Relaxed);
                         publish_output_size(client, context, output);
@@ -485,7 +503,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
     }
 
     fn on_write(&mut self, written: io::Result<usize>) -> Result<(), End> {
-        let written = written.map_err(|_| End::Disconnected)?;
+        let Ok(written) = written else { return self.on_failed_write() };
         if written > 0 {
             self.active = self.now();
             self.meter.note_written();

@@ -68,6 +68,12 @@ impl Input {
         let read = match read {
             // A TLS client has closed without `close_notify`. That can truncate only a request, which then does not run.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
+            // The client has closed with an unread reply. The requests that have arrived run, as after any close.
+            Err(error)
+                if matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe) =>
+            {
+                0
+            }
             read => read?,
         };
         self.received = self.received.saturating_add(read);

@@ -1,18 +1,49 @@
 //! How many requests of one pipeline another client can wait behind.
 
+use std::io::ErrorKind;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
 
 use quorate_engine::session::{Backend, ClientOrigin, ConnectedClient, GROUP_REQUESTS_MAX, InMemoryBackend};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream, ReadBuf};
 use tokio_util::sync::CancellationToken;
 
 use super::super::serve_stream;
 
+/// What a node reads behind the last request of a client that has closed.
+#[derive(Debug, Clone, Copy)]
+enum Ending {
+    Eof,
+    /// The client has left a reply unread.
+    Reset,
+    /// A write fails before the runtime reports the close.
+    Nothing,
+}
+
+impl AsyncRead for Ending {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        _: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
+        match *self {
+            Ending::Eof => Poll::Ready(Ok(())),
+            Ending::Reset => Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
+            Ending::Nothing => Poll::Pending,
+        }
+    }
+}
+
 fn connect(backend: &Arc<InMemoryBackend>) -> BufReader<DuplexStream> {
-    let (near, far) = tokio::io::duplex(1 << 20);
+    connect_with(backend, Ending::Eof)
+}
+
+fn connect_with(backend: &Arc<InMemoryBackend>, ending: Ending) -> BufReader<DuplexStream> {
+    let (near, far) = tokio::io::duplex(4 << 20);
     let (reader, writer) = tokio::io::split(far);
-    let drain = CancellationToken::new();
+    let (reader, drain) = (reader.chain(ending), CancellationToken::new());
     tokio::spawn(serve_stream(Arc::clone(backend), ClientOrigin::default(), reader, writer, drain));
     BufReader::new(near)
 }
@@ -73,18 +104,44 @@ async fn a_small_share_of_memory_lowers_the_outstanding_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn a_long_pipeline_runs_although_its_client_has_closed_without_reading() {
+    for (first, ending) in [
+        ("", Ending::Eof),
+        ("", Ending::Reset),
+        ("", Ending::Nothing),
+        ("PING\r\nCLIENT REPLY OFF\r\n", Ending::Reset),
+    ] {
+        let backend = Arc::<InMemoryBackend>::default();
+        let (mut job, mut other) = (connect_with(&backend, ending), connect(&backend));
+        backend.hold();
+        send(&mut job, &format!("{first}{}", "*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n".repeat(10_000))).await;
+        drop(job);
+        send(&mut other, "").await;
+        let has_left = |client: Arc<ConnectedClient>| client.input_ended.load(Relaxed);
+        assert!(
+            matches!(ending, Ending::Nothing) || backend.context().clients.get(1).is_some_and(has_left),
+            "the rule for late writes must see {ending:?}"
+        );
+        backend.release();
+        send(&mut other, "").await;
+        send(&mut other, "INCRBY n 0\r\n").await;
+        let outcome = (line(&mut other).await, backend.context().clients.len());
+        assert_eq!(outcome, (":10000".into(), 1), "{first:?} and {ending:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_killed_with_megabytes_in_its_socket_stops_at_the_first_reply() {
     let backend = Arc::<InMemoryBackend>::default();
-    let (mut job, mut other) = (connect(&backend), connect(&backend));
+    let (mut job, mut other) = (connect_with(&backend, Ending::Reset), connect(&backend));
     backend.hold();
-    send(&mut job, &"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n".repeat(10_000)).await;
+    send(&mut job, &"INCR n\r\n".repeat(400_000)).await;
     drop(job);
-    send(&mut other, "").await;
-    let has_left = |client: Arc<ConnectedClient>| client.input_ended.load(Relaxed);
-    assert!(backend.context().clients.get(1).is_some_and(has_left), "the rule for late writes must see that");
     backend.release();
     send(&mut other, "").await;
     send(&mut other, "INCRBY n 0\r\n").await;
-    assert_eq!((line(&mut other).await.as_str(), backend.context().clients.len()), (":10000", 1));
+    let applied: usize = line(&mut other).await[1..].parse().unwrap();
+    assert!(applied <= 2 * GROUP_REQUESTS_MAX, "{applied}");
+    assert_eq!(backend.context().clients.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
