@@ -502,8 +502,8 @@ impl ConnectedClient {
     }
 
     #[inline]
-    pub(crate) fn set_last_command(&self, command: StatsIndex) {
-        self.last_command.store(command.get() + 1, Relaxed);
+    pub(crate) fn set_last_command(&self, command: Option<StatsIndex>) {
+        self.last_command.store(command.map_or(0, |command| command.get() + 1), Relaxed);
     }
 
     /// Seconds since the connection was made.

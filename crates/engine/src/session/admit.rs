@@ -70,9 +70,12 @@ impl<B: Backend> Session<B> {
     pub(super) fn reject(&mut self, args: Args<'_>, error: &Error, silent: bool) {
         let mut text = error.to_string();
         self.record_rejection(args, &text);
+        let (stats, mut known) = (&self.backend.context().stats, None);
         if let Some(container) = quorate_commands::lookup(&args[0]) {
             let sub = args.get(1).and_then(|name| container.subcommand(name));
-            self.backend.context().stats.rejected(sub.unwrap_or(container));
+            stats.rejected(sub.unwrap_or(container));
+            let has_unknown_subcommand = args.len() > 1 && matches!(container.route, Route::Container);
+            known = sub.or((!has_unknown_subcommand).then_some(container));
             if is_exec(container) {
                 let reason = text.strip_prefix("ERR ").unwrap_or(&text);
                 text = format!("EXECABORT Transaction discarded because of: {reason}");
@@ -81,6 +84,7 @@ impl<B: Backend> Session<B> {
         } else if !self.must_authenticate() {
             self.backend.context().unknown_commands.record(&args[0]);
         }
+        self.meter.publish(known.map(|command| stats.index(command)), &self.client);
         self.multi.abort();
         if !self.multi.is_open() {
             self.tracking.end_caching_choice();

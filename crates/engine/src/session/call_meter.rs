@@ -46,12 +46,18 @@ impl CallMeter {
             Some((last, index)) if std::ptr::eq(last, command) => index,
             _ => self.last_command.insert((command, stats.index(command))).1,
         };
+        self.publish(Some(index), client);
+        index
+    }
+
+    /// Shows a request in `CLIENT LIST`, also a rejected one. An unknown command has no index.
+    #[inline]
+    pub(super) fn publish(&mut self, command: Option<StatsIndex>, client: &ConnectedClient) {
         if let Some(arrival) = self.arrival.take().filter(|arrival| Some(*arrival) >= self.next_touch) {
             self.next_touch = Some(arrival + TOUCH_INTERVAL);
             client.touch(arrival);
         }
-        client.set_last_command(index);
-        index
+        client.set_last_command(command);
     }
 
     pub(super) fn record_lock_wait(&mut self, wait: Duration) {

@@ -54,6 +54,25 @@ async fn list() {
 }
 
 #[tokio::test]
+async fn list_shows_rejected_requests() {
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&node), TestClient::to(&node));
+    let cases = [
+        ("PING", "ping"),
+        ("NOSUCH", "NULL"),
+        ("GET", "get"),
+        ("CONFIG NOSUCH", "NULL"),
+        ("CONFIG GET", "config|get"),
+        ("PING", "ping"),
+    ];
+    for (request, shown) in cases {
+        one.text(request).await;
+        let line = two.text("CLIENT LIST ID 1").await;
+        assert!(line.contains(&format!(" cmd={shown} ")), "after {request}: {line}");
+    }
+}
+
+#[tokio::test]
 async fn kill() {
     let node: Arc<InMemoryBackend> = Arc::default();
     let (mut one, two, three) = (TestClient::to(&node), TestClient::to(&node), TestClient::to(&node));
