@@ -140,8 +140,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Acknowledges a pending delivery, or returns its element if it was not received. Does not block.
     fn settle(&self, _ticket: Ticket, _is_received: bool) {}
 
-    /// Unblocks this node's clients through the log, before a shutdown. Does not block. Clients that were already
-    /// served get their reply; the others are disconnected.
+    /// Unblocks this node's clients through the log, before a shutdown. Does not block. They are disconnected,
+    /// and an element that is popped for one meanwhile is normally put back.
     fn dismiss(&self);
 
     /// Takes no further write from any client, and waits for the submitted ones for a bounded time. Each connection closes

@@ -145,6 +145,9 @@ impl<B: Backend> Session<B> {
                 }
                 Err(failure) => return self.fail_request(command, style, failure).into(),
             };
+            if self.withholds_delivery() {
+                return Step::Close;
+            }
             match self.deliveries.claim(&self.backend, &self.client).await {
                 Ok(()) => break output,
                 // The client has been blocked for seconds, and may have disconnected meanwhile.
@@ -154,6 +157,16 @@ impl<B: Backend> Session<B> {
         self.client.blocking.note_reply(has_waited);
         self.output.reply.raw(&reply);
         Step::Taken
+    }
+
+    /// Returns whether an element that was popped for the client goes back instead. A stopping node has closed the
+    /// worker's other connections, and Celery, for one, then discards the job. With at-most-once delivery, the element
+    /// would be lost if the node stopped before its return had committed.
+    fn withholds_delivery(&self) -> bool {
+        self.backend.is_stopping()
+            && self.client.blocking.is_served()
+            && !self.login.is_direct_caller()
+            && !self.tunables.settings().delivers_at_most_once()
     }
 
     /// Counts a request that was blocked, with zero execution time. One that did not block is counted at apply.

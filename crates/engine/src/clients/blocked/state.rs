@@ -108,6 +108,10 @@ impl BlockingState {
         self.served.store(delivery.0, SeqCst);
     }
 
+    pub(crate) fn is_served(&self) -> bool {
+        self.served.load(SeqCst) != 0
+    }
+
     /// Takes that delivery. The caller must settle it.
     pub(crate) fn take_served(&self) -> Option<Ticket> {
         ticket(self.served.swap(0, SeqCst))

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use quorate_resp::Request;
+
 use super::TestClient;
-use crate::session::{Backend, InMemoryBackend};
+use crate::session::{Backend, Flow, InMemoryBackend};
 
 /// Runs a pipeline on a new connection, in the background.
 fn spawn_client(node: &Arc<InMemoryBackend>, pipeline: &'static str) -> tokio::task::JoinHandle<String> {
@@ -13,7 +15,7 @@ fn spawn_client(node: &Arc<InMemoryBackend>, pipeline: &'static str) -> tokio::t
 }
 
 /// Yields until exactly this many clients are blocked.
-async fn until_blocked(node: &Arc<InMemoryBackend>, wanted: usize) {
+pub(super) async fn until_blocked(node: &Arc<InMemoryBackend>, wanted: usize) {
     let blocked = || node.context().clients.all().iter().filter(|client| client.is_blocked()).count();
     while blocked() != wanted {
         tokio::task::yield_now().await;
@@ -38,6 +40,32 @@ async fn blocked_clients_are_served_in_order() {
     assert_eq!(second.await.expect("it ends"), "$1|b|");
     assert_eq!(third.await.expect("it ends"), "*3|$6|scores|$1|m|$1|1|");
     assert_eq!(conn.run("LRANGE queue 0 -1\nLRANGE other 0 -1").await, "*1|$1|c|*1|$1|b|");
+}
+
+#[tokio::test]
+async fn a_stopping_node_puts_a_popped_element_back_unless_it_delivers_at_most_once() {
+    for (delivery, blocks, flow, reply, left) in [
+        ("at-least-once", true, Flow::Close, "", ":1|"),
+        ("at-least-once", false, Flow::Close, "", ":1|"),
+        ("at-most-once", true, Flow::Continue, "*2\r\n$4\r\njobs\r\n$1\r\na\r\n", ":0|"),
+    ] {
+        let node: Arc<InMemoryBackend> = Arc::default();
+        let (mut worker, mut other) = (TestClient::to(&node), TestClient::to(&node));
+        assert_eq!(other.run(&format!("CONFIG SET blocking-pop-delivery {delivery}")).await, "+OK|");
+        let mut requests = [Request::from_args(["BRPOP", "jobs", "0"])].into();
+        let mut pop = Box::pin(worker.session.execute(&mut requests));
+        if blocks {
+            tokio::select! {
+                flow = &mut pop => panic!("it has ended with {flow:?}"),
+                () = until_blocked(&node, 1) => {}
+            }
+        }
+        other.run("RPUSH jobs a").await;
+        node.dismiss();
+        assert_eq!(pop.await, flow, "{delivery}");
+        assert_eq!(worker.session.take_output().concat(), reply.as_bytes());
+        assert_eq!(other.run("LLEN jobs").await, left, "{delivery}");
+    }
 }
 
 #[tokio::test]
