@@ -264,6 +264,8 @@ impl Frontend for ClientFrontend<'_> {
             }
             Effect::PoppedForWaiter(delivery) => self.wakes.delivery_pending(delivery),
             Effect::Unblocked { ticket, waiter, outcome } => {
+                // The request's own changes have been emitted, and those that follow are the waiter's.
+                self.notifications.extend(self.audience.trackers.then_some(Notification::Author(None)));
                 self.notifications.extend(self.wakes.unblocked(ticket, waiter, outcome));
             }
             Effect::KeyReady(db, key) => self.wakes.key_ready(db, key),

@@ -15,7 +15,7 @@ use super::backend::Backend;
 use super::pending::Pending;
 use super::{ConnectedClient, Registration, Tunables, remote_clients, signed};
 use crate::clients::notifications::tracking::read_keys;
-use crate::clients::notifications::{Action, Notification, Notifications, TrackedRead, Tracker};
+use crate::clients::notifications::{Action, Author, Notification, Notifications, TrackedRead, Tracker};
 use crate::requests::group::{Act, Slot};
 
 const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled";
@@ -219,15 +219,20 @@ impl Tracking {
         let Some(mode) = self.0.as_deref_mut() else { return };
         let is_tracked = mode.take_caching_choice();
         let id = client.id;
-        if mode.options.noloop {
-            let author = Action::new(move |effects, _| effects.push(Notification::Author(Some(id))));
-            pending.push(Slot::Act(Act(author)));
-        }
-        let (mut keys, mut has_script) = (Vec::new(), false);
+        let (mut keys, mut has_script, mut keys_before_write) = (Vec::new(), false, None);
         for (command, request) in requests {
             has_script |= command.runs_script;
             let args: Vec<&[u8]> = request.args().collect();
             keys.extend(read_keys(command, Args::new(&args)));
+            if command.is_write() {
+                keys_before_write.get_or_insert(keys.len());
+            }
+        }
+        if mode.options.noloop {
+            let reads_afterwards = has_script || keys_before_write.is_some_and(|count| count < keys.len());
+            let author = Some(Author { client: id, reads_afterwards: is_tracked && reads_afterwards });
+            let mark = Action::new(move |effects, _| effects.push(Notification::Author(author)));
+            pending.push(Slot::Act(Act(mark)));
         }
         if has_script {
             let client = client.handle();

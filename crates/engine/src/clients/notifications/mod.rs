@@ -37,7 +37,7 @@ use tokio::sync::Notify;
 use self::monitors::Monitors;
 use self::pending_channels::PendingChannels;
 pub(crate) use self::subscribers::Subscribers;
-pub(crate) use self::tracking::{TrackedRead, Tracker, Tracking};
+pub(crate) use self::tracking::{Author, TrackedRead, Tracker, Tracking};
 use crate::clients::memory::{Charge, ClientMemory};
 use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::{ClientRegistry, ConnectedClient};
@@ -67,7 +67,7 @@ pub(crate) enum Notification {
     /// Keys were evicted for the next command. An eviction has no author, so `NOLOOP` does not suppress it.
     Evicted(Changes),
     /// The client that caused the following changes, for `NOLOOP`.
-    Author(Option<u64>),
+    Author(Option<Author>),
     /// A blocked client was served: the following pushes must reach it after its reply.
     Reply(Arc<ConnectedClient>),
     /// Changes the local subscriptions at this position in the stream.

@@ -13,7 +13,7 @@ use quorate_keyspace::Changes;
 use quorate_mutations::Mutation;
 use quorate_resp::{Protocol, Reply};
 
-use super::{Notification, Tracking};
+use super::{Author, Notification, Tracking};
 use crate::clients::memory::SharedPush;
 use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::ConnectedClient;
@@ -31,7 +31,7 @@ pub(crate) struct Subscribers {
     /// The logged counts may differ from the subscriptions.
     needs_recount: bool,
     /// The client that caused the next changes, for `NOLOOP`.
-    author: Option<u64>,
+    author: Option<Author>,
     /// The users as of their last change.
     users: Users,
 }

@@ -76,6 +76,14 @@ pub(crate) struct TrackedRead {
     limits: OutputLimits,
 }
 
+/// A client with `NOLOOP`, whose request causes the following changes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Author {
+    pub(crate) client: u64,
+    /// The request may read a key after it has changed it, so its changes must not end the tracking.
+    pub(crate) reads_afterwards: bool,
+}
+
 impl TrackedRead {
     pub(crate) fn new(client: u64, keys: Vec<Bytes>, keys_max: usize, limits: OutputLimits) -> TrackedRead {
         TrackedRead { client, bytes: bytes_of(&keys), keys: Some(keys), keys_max, limits }
@@ -186,7 +194,7 @@ impl Tracking {
     }
 
     /// Invalidates changed keys. `author` is the local `NOLOOP` client that changed them, if any.
-    pub(crate) fn changed(&self, changes: &Changes, author: Option<u64>, limits: &OutputLimits) {
+    pub(crate) fn changed(&self, changes: &Changes, author: Option<Author>, limits: &OutputLimits) {
         let mut table = self.table.lock();
         if changes.all {
             return table.invalidate_all(&self.clients, limits);
@@ -239,25 +247,33 @@ impl Table {
     fn invalidate(
         &mut self,
         key: &[u8],
-        author: Option<u64>,
+        author: Option<Author>,
         clients: &ClientRegistry,
         limits: &OutputLimits,
     ) {
-        let Some(readers) = self.keys.remove(key) else { return };
-        self.items -= readers.len();
-        self.bytes.set(self.bytes.get() - KEY_BYTES - key.len() - readers.len() * READER_BYTES);
-        for id in readers {
-            let Some(tracker) = self.trackers.get(&id).filter(|tracker| !tracker.bcast) else { continue };
-            if !(tracker.noloop && author == Some(id)) {
-                tracker.notify(Some(&[key]), clients, limits);
+        let Some((key, mut readers)) = self.keys.remove_entry(key) else { return };
+        let count = readers.len();
+        readers.retain(|id| {
+            let Some(tracker) = self.trackers.get(id).filter(|tracker| !tracker.bcast) else { return false };
+            let own = author.filter(|author| tracker.noloop && author.client == *id);
+            if own.is_none() {
+                tracker.notify(Some(&[&key]), clients, limits);
             }
+            own.is_some_and(|author| author.reads_afterwards)
+        });
+        let removed = count - readers.len();
+        let key_bytes = if readers.is_empty() { KEY_BYTES + key.len() } else { 0 };
+        self.items -= removed;
+        self.bytes.set(self.bytes.get() - key_bytes - removed * READER_BYTES);
+        if !readers.is_empty() {
+            self.keys.insert(key, readers);
         }
     }
 
     fn broadcast(
         &self,
         keys: &[Box<[u8]>],
-        author: Option<u64>,
+        author: Option<Author>,
         clients: &ClientRegistry,
         limits: &OutputLimits,
     ) {
@@ -270,7 +286,7 @@ impl Table {
             let found: Vec<&[u8]> = found.into_iter().collect();
             for id in readers {
                 let Some(tracker) = self.trackers.get(id) else { continue };
-                if !(tracker.noloop && author == Some(*id)) {
+                if !(tracker.noloop && author.is_some_and(|author| author.client == *id)) {
                     tracker.notify(Some(&found), clients, limits);
                 }
             }

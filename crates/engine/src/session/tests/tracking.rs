@@ -73,6 +73,40 @@ async fn own_writes_invalidate_after_the_reply_unless_noloop() {
 }
 
 #[tokio::test]
+async fn noloop_keeps_tracking_a_key_that_a_request_reads_after_it_has_changed_it() {
+    for (request, is_tracked) in [
+        ("MULTI\nSET a 1\nGET a\nEXEC", true),
+        ("EVAL redis.call('SET','a',1);return(redis.call('GET','a')) 0", true),
+        ("SET a 1\nGET a", true),
+        ("MULTI\nGET a\nSET a 1\nEXEC", false),
+        ("GET a\nSET a 1", false),
+    ] {
+        let (mut one, mut two) = two("NOLOOP").await;
+        assert!(!one.run(request).await.contains("invalidate"), "{request}");
+        two.run("SET a 2\nSET a 3").await;
+        assert_eq!(one.pushes(), if is_tracked { invalidated(&["a"]) } else { String::new() }, "{request}");
+        assert!(two.text("INFO stats").await.contains("tracking_total_items:0\n"), "{request}");
+    }
+}
+
+#[tokio::test]
+async fn noloop_does_not_hide_the_changes_of_a_blocked_client_that_a_write_has_woken() {
+    for (options, request, key) in [
+        ("NOLOOP", "LLEN done\nRPUSH jobs x", "done"),
+        ("NOLOOP", "MULTI\nRPUSH jobs x\nLLEN jobs\nEXEC", "jobs"),
+        ("BCAST PREFIX done NOLOOP", "RPUSH jobs x", "done"),
+    ] {
+        let (mut one, mut worker) = two(options).await;
+        let node = Arc::clone(worker.session.backend());
+        let moved = tokio::spawn(async move { worker.run("BLMOVE jobs done LEFT LEFT 0").await });
+        super::blocking::until_blocked(&node, 1).await;
+        let output = one.run(request).await + &one.pushes();
+        assert_eq!(moved.await.expect("it ends"), "$1|x|");
+        assert!(output.ends_with(&invalidated(&[key])), "{options}, {request}: {output}");
+    }
+}
+
+#[tokio::test]
 async fn every_kind_of_write_has_its_invalidation_before_the_next_reply() {
     for (write, reply) in [
         ("LPOP a", "$1|x|"),
