@@ -1,6 +1,7 @@
 //! Tests of several nodes in one process, each with its own clock, disk and version.
 
 mod clocks;
+mod copy_ages;
 mod critical_tasks;
 mod expiry;
 mod full_disk;

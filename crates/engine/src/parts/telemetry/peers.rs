@@ -100,6 +100,10 @@ impl Telemetry {
     /// Records the start of a round of pings to `peers`, at which this node has applied the entry `applied`.
     pub(crate) fn record_ping_round(&self, peers: &[NodeId], applied: u64) {
         self.records.peers.lock().start_round(peers, applied, Instant::now());
+        // For the time after its leadership or its quorum has ended.
+        if let Some(ages) = self.ages_as_leader() {
+            self.record_leader_ages(ages.into_iter().collect());
+        }
     }
 
     /// Records the reply to a ping that was sent at `sent`, with the peer's applied index.
@@ -116,7 +120,7 @@ impl Telemetry {
         Some(peers.map(|(id, peer)| (id, peer.copy_age_ms)).filter(|(_, age)| *age > 0).collect())
     }
 
-    /// Records the result of [`Self::ages_as_leader`] on another node.
+    /// Records the result of [`Self::ages_as_leader`] on the leader.
     pub(crate) fn record_leader_ages(&self, ages: Vec<(u64, u64)>) {
         self.records.peers.lock().leader_ages = Some((ages.into_iter().collect(), Instant::now()));
     }
