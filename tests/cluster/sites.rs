@@ -86,6 +86,8 @@ fn a_standby_takes_over_and_the_old_voters_rejoin_with_their_writes_listed() {
     let refusal = error_text(&call(&mut cluster.client(0), &["SET", "k", "v"])).unwrap();
     assert!(refusal.starts_with("CLUSTERDOWN") && refusal.ends_with("connect to another one"), "{refusal}");
     assert!(cluster.client(0).call(&["AUTH", "secret"]).is_err());
+    let backup = cluster.nodes[0].data.with_extension("backup").display().to_string();
+    run_at(&cluster, 0, &["backup", &backup]).expect(4, "a take-over has stopped it");
     cluster.stop(3);
     let preview = wait_for("the node lists its writes", || {
         Some(cluster_command(&cluster, 0, &["rejoin", "--dry-run"]).out).filter(|out| !out.is_empty())

@@ -70,11 +70,12 @@ fn cluster_id(text: &str) -> anyhow::Result<u128> {
 pub(crate) fn run(args: &RestoreArgs) -> Result<(), Failure> {
     let Loaded { options, file, .. } = load(&args.node, &environment()).map_err(usage)?;
     let handover = Handover::prepare(&options.data_dir, file.as_deref());
+    let forms_cluster = options.join.is_empty();
     let restored = restore(args, options);
     // The node's user must also be able to resume or abandon a restore that has failed.
     let given = handover.map_or(Ok(()), Handover::finish);
     restored.and(given.map_err(Failure::from))?;
-    if file.as_deref() == Some(Path::new(PACKAGED_CONFIG)) && !args.json {
+    if forms_cluster && file.as_deref() == Some(Path::new(PACKAGED_CONFIG)) && !args.json {
         output::line(
             "then run `quorate install --start` with its bundle on every host, or without bundles: systemctl enable \
              --now quorate",
@@ -177,11 +178,13 @@ fn print_staged(
         return print_contents(true, &args.file, contents, more);
     }
     output::line(&summary(lineage, contents));
-    output::line(&format!(
-        "staged in {}; the new cluster forms when all its nodes have started, from the state on the \
-         lowest-numbered one",
-        options.data_dir.display()
-    ));
+    let next = if options.join.is_empty() {
+        "the new cluster forms when all its nodes have started, from the state on the lowest-numbered one"
+    } else {
+        "this node is no voter, so restore the lowest-numbered voter too before you start the voters, or they form an \
+         empty cluster"
+    };
+    output::line(&format!("staged in {}; {next}", options.data_dir.display()));
 }
 
 /// Writes the data directory of a member of a new cluster, whose id the operator passes on.

@@ -56,7 +56,8 @@ pub(crate) struct InitArgs {
     /// Back the cluster up continuously: to a directory that all hosts share, or to s3://BUCKET/PREFIX.
     #[arg(long, value_name = "LOCATION", value_parser = location, conflicts_with = "from")]
     archive: Option<String>,
-    /// Give all nodes this setting, such as read-mode=lease. An empty value removes it. Can be repeated.
+    /// Give all nodes this setting, such as read-mode=lease. An empty value removes it; an empty resp-bind also
+    /// closes the plaintext port if clients have another. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
     /// Make new certificates valid for this name too, such as that of a load balancer. Can be repeated.

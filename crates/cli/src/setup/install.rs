@@ -218,6 +218,9 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
         let how = if is_packaged { "run this command again with --start" } else { "restart it" };
         output::line(&format!("The running node still has its old settings. To apply the new ones, {how}."));
         Ok(())
+    } else if is_running {
+        output::line("The running node needs no restart.");
+        Ok(())
     } else {
         output::line(&match is_packaged {
             true => "To start the node, run this command again with --start.".to_owned(),

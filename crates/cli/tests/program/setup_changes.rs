@@ -452,7 +452,12 @@ fn a_stopped_node_leaves_its_data_behind_on_purpose() {
     let shown = |name: &str| site.path(name).display().to_string();
     let (node, backup) = (site.serve(), shown("backup"));
     assert_eq!(Outcome::of(&mut site.command(&format!("backup {backup}"))).code, 0);
+    let unchanged = site.install("--replace");
+    assert!(unchanged.contains("needs no restart") && !unchanged.contains("To start"), "{unchanged}");
     drop(node);
+    let joiner =
+        succeeds(&format!("restore {backup} --stage --join 127.0.0.202:1 --data-dir {}", shown("joiner")));
+    assert!(joiner.contains("they form an empty cluster"), "{joiner}");
     succeeds(&format!("restore {backup} --stage --data-dir {}", shown("staged")));
     for (dir, source, flags) in
         [("restored", backup.as_str(), ""), ("staged", "", ""), ("empty", "", "--overwrite data-dir")]

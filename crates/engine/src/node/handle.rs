@@ -23,7 +23,7 @@ use crate::membership::admin::{Call, ClusterStatus, Done, NodeReport, Refusal};
 use crate::membership::rules::unavailable;
 use crate::membership::validation::with_valid_addresses;
 use crate::node::inner::Inner;
-use crate::parts::{Departure, Error, NodeConfig, Phase, REMOVED, Stage};
+use crate::parts::{Departure, Error, NOT_STARTED, NodeConfig, Phase, REMOVED, Stage};
 use crate::requests::batcher::Gauges;
 
 /// Statistics of the Raft log since the node started.
@@ -125,7 +125,7 @@ impl Node {
         match self.inner.cluster.get() {
             Some(_) if self.inner.lifecycle.is_removed() => Err(unavailable(REMOVED)),
             Some(cluster) => cluster.call(with_valid_addresses(call)?).await,
-            None => Err(unavailable("the node is starting")),
+            None => Err(unavailable(NOT_STARTED)),
         }
     }
 

@@ -20,6 +20,10 @@ use tokio::time::Instant;
 use super::Error;
 use crate::apply::shared::SharedState;
 
+/// The reply to an admin request that needs a running Raft.
+pub(crate) const NOT_STARTED: &str =
+    "the node is starting, or a take-over has stopped it; run `quorate health`";
+
 /// The status message of a removed node.
 pub(crate) const REMOVED: &str = "this node has been removed from its cluster; stop it. To use this host again, check that \
      quorate doctor on a member shows a quorum, move this node's data directory away, and add the host as a new node \

@@ -7,7 +7,9 @@ pub mod retained;
 use std::sync::Arc;
 
 use self::cluster_log::RelayedFiles;
-use super::{ClusterCell, Common, Lifecycle, REMOVED, Replication, ReplicationCell, Storage, Tasks};
+use super::{
+    ClusterCell, Common, Lifecycle, NOT_STARTED, REMOVED, Replication, ReplicationCell, Storage, Tasks,
+};
 use crate::apply::shared::SharedState;
 use crate::cluster::Cluster;
 use crate::membership::admin::Refusal;
@@ -54,7 +56,7 @@ impl LogAccess {
 
     /// Waits until this node has applied every write that was acknowledged before the call.
     async fn apply_acknowledged(&self) -> Result<&Arc<Replication>, Refusal> {
-        let replication = self.replication.get().ok_or_else(|| unavailable("the node is starting"))?;
+        let replication = self.replication.get().ok_or_else(|| unavailable(NOT_STARTED))?;
         if self.lifecycle.is_removed() {
             return Err(unavailable(REMOVED));
         }
@@ -66,6 +68,6 @@ impl LogAccess {
     }
 
     fn cluster(&self) -> Result<&Arc<Cluster>, Refusal> {
-        self.cluster.get().ok_or_else(|| unavailable("the node is starting"))
+        self.cluster.get().ok_or_else(|| unavailable(NOT_STARTED))
     }
 }

@@ -52,7 +52,7 @@ pub(crate) use self::common::Common;
 pub use self::config::NodeConfig;
 pub(crate) use self::declared::DeclaredTarget;
 pub use self::error::Error;
-pub(crate) use self::lifecycle::{Departure, Lifecycle, REMOVED, Transition};
+pub(crate) use self::lifecycle::{Departure, Lifecycle, NOT_STARTED, REMOVED, Transition};
 pub use self::lifecycle::{Phase, Stage};
 pub(crate) use self::log_access::LogAccess;
 pub use self::log_access::{backup, cluster_log, retained};

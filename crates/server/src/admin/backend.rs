@@ -94,6 +94,9 @@ impl AdminBackend for Node {
             let may_be_fenced =
                 |node: &&mut NodeStatus| take_over.state == TakeOverState::Done && !node.alive && !node.voter;
             for node in status.nodes.values_mut().filter(may_be_fenced) {
+                if node.trouble.is_empty() {
+                    node.trouble = "no reply".to_owned();
+                }
                 node.trouble +=
                     "; if it was lost before the take-over, run `quorate cluster rejoin` on its host";
             }

@@ -128,7 +128,8 @@ fn outdated_peers(facts: &Facts) -> Option<Finding> {
         let summary = "The setting `peers` is outdated, so a restore would not form this cluster again.";
         Finding::new(Kind::PeersOutdated, severity, None, summary).evidence(join(evidence, ". ")).remedy(
             "On one of those nodes after the other, install the current bundle with `quorate install --replace \
-             --start`, or correct `peers` and restart.",
+             --start`, or correct `peers` and restart. If the standby nodes have become the voters for good, first run \
+             `quorate init --standby` with the former voters.",
         )
     })
 }
