@@ -1,7 +1,7 @@
 //! The cluster-wide lock.
 
 use std::pin::pin;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -17,6 +17,11 @@ const SHORT_TTL: Duration = Duration::from_secs(6);
 async fn expiry_ms(client: &Client) -> i64 {
     let reply = run(client, "HPEXPIRETIME quorate:locks FIELDS 1 lock:job").await;
     reply.as_array().unwrap()[0].as_integer().unwrap()
+}
+
+/// Waits until a client of the node has sent the script that acquires a lock.
+async fn until_contending(client: &Client) {
+    until(async || run(client, "CLIENT LIST").await.as_str().unwrap().contains(" cmd=eval ")).await;
 }
 
 #[tokio::test]
@@ -113,6 +118,39 @@ async fn a_suspended_call_does_not_keep_the_lock() {
     let (resumed, ()) = tokio::join!(completes(suspended), release);
     assert!(resumed.unwrap().token() > token);
     site.stop().await;
+}
+
+#[tokio::test]
+async fn a_waiter_whose_acquisition_was_delayed_keeps_its_turn() {
+    let site = Site::single().await;
+    let client = site.client();
+    run(&client, &format!("CLIENT PAUSE {} WRITE", (SHORT_TTL * 3 / 5).as_millis())).await;
+    let (mut first, mut second) = (pin!(client.lock("job", SHORT_TTL)), pin!(client.lock("job", LONG_TTL)));
+    assert!(first.as_mut().now_or_never().is_none());
+    until_contending(&client).await;
+    tokio::select! {
+        first = completes(&mut first) => drop(first.unwrap()),
+        second = &mut second => panic!("{second:?} has overtaken the first waiter"),
+    }
+    drop(completes(second).await.unwrap());
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn in_an_outage_the_waiters_fail_together_but_not_for_an_attempt_from_before_their_call() {
+    let hold_max = Duration::from_secs(1);
+    let site = Site::start(3, |options| NodeBuilder::from(options).hold_max(hold_max)).await;
+    let client = site.client();
+    join_all(site.nodes[1..].iter().map(Node::kill)).await;
+    until(async || site.nodes[0].readiness().is_err()).await;
+    let (start, mut first) = (Instant::now(), pin!(client.lock("job", LONG_TTL)));
+    assert!(first.as_mut().now_or_never().is_none());
+    until_contending(&client).await;
+    // One after the other, they would take a quarter of an hour.
+    let later = completes(join_all((0..1000).map(|_| client.lock("job", LONG_TTL)))).await;
+    assert!(later.iter().all(Result::is_err) && first.await.is_err());
+    assert!(start.elapsed() > hold_max * 3 / 2, "they have had no attempt of their own");
+    site.nodes[0].kill().await;
 }
 
 #[tokio::test]

@@ -83,6 +83,7 @@ async fn an_error_tells_whether_the_call_has_written() {
         // The code of a temporary error must not invite a retry.
         ("redis.call('INCR', 'runs') return redis.error_reply('OOM of my own')", HasWritten),
         ("return redis.error_reply('MINE too late')", Rejected),
+        ("return redis.error_reply('BUSY as behind a long script')", Retry),
     ] {
         assert_eq!(kind(client.call(("EVAL", script, 0)).await), expected, "{script}");
     }
@@ -113,6 +114,7 @@ async fn an_error_tells_an_outage_from_a_stop() {
     site.nodes[0].kill().await;
     assert_eq!(kind(client.call(("GET", "key")).await), Stopped);
     assert_eq!(kind(client.atomic([("SET", "key", 1)]).await), Stopped);
+    assert_eq!(kind(client.subscribe(&["news"]).await.map(drop).map_err(CallError::from)), Stopped);
 }
 
 #[tokio::test]
@@ -121,6 +123,12 @@ async fn an_optimistic_attempt_without_a_conflict_is_not_repeated() {
     let client = site.client();
     assert_eq!(kind(completes(client.optimistic(&["sum"], async |_| Ok(None))).await), Rejected);
     assert_eq!(client.optimistic(&["sum"], async |_| Ok::<_, CallError>(Some(7))).await, Ok(7));
+
+    let popped = client.optimistic(&["jobs"], async |watch| {
+        let committed = watch.atomic::<(Option<()>, u64)>((("LPOP", "jobs"), ("INCR", "polls"))).await?;
+        Ok(committed.and_then(|(job, _)| job))
+    });
+    assert_eq!((kind(completes(popped).await), client.call(("GET", "polls")).await), (HasWritten, Ok(1)));
     site.stop().await;
 }
 

@@ -108,7 +108,8 @@ impl Client {
     ///
     /// # Errors
     /// `ttl` is not from 100 ms to 24 hours, or is less than twice the latency of writes; or the cluster rejects writes. A
-    /// retry is safe after any error. The error converts to a [`CallError`], with `?` or `into`.
+    /// failed attempt also fails the node's clients that were already waiting when it began, so an outage fails each within
+    /// twice `hold-max`. A retry is safe after any error. The error converts to a [`CallError`], with `?` or `into`.
     pub async fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Lock, ClientError> {
         let lock = self.acquire(name.as_ref(), ttl, true).await?;
         Ok(lock.expect("a contender waits while the lock is held"))
@@ -129,12 +130,19 @@ impl Client {
         let node = &self.connection.node.inner;
         let cancelled = CancellationToken::new();
         let _cancel_on_drop = cancelled.drop_guard_ref();
-        for _ in 0..LATE_ATTEMPTS_MAX {
+        let mut late_attempts = 0;
+        while late_attempts < LATE_ATTEMPTS_MAX {
+            // A late attempt has left the lock with this caller, so the other waiters could not get past it.
+            let joins_queue = waits && late_attempts == 0;
             // On the node's runtime, so that a future that is not polled holds up no other waiter. The task keeps the claim,
             // so that the release of a cancelled call cannot overtake its attempt.
             let (contender, cancelled) = (claim.clone(), cancelled.clone());
             let attempt = node.tasks.spawn_detached(async move {
-                if waits { queues::contend(&contender, &cancelled).await } else { contender.acquire().await }
+                if joins_queue {
+                    queues::contend(&contender, &cancelled).await
+                } else {
+                    contender.acquire().await
+                }
             });
             match attempt.await.map_err(|_| ClientError::Unknown)?? {
                 Attempt::Acquired { token, sent } if sent.elapsed(&node.common.clock) < ttl / 2 => {
@@ -143,7 +151,8 @@ impl Client {
                     node.tasks.spawn_detached(lost.run_until_cancelled_owned(held.clone().keep_renewed()));
                     return Ok(Some(Lock { token, held }));
                 }
-                Attempt::Acquired { .. } => {}
+                Attempt::Acquired { .. } => late_attempts += 1,
+                Attempt::Held { .. } if waits => late_attempts = 0,
                 Attempt::Held { .. } => return Ok(None),
             }
         }

@@ -10,9 +10,10 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
 use quorate_resp::{Request, Value};
 
-use super::round_trip::{error_text, execute};
+use super::round_trip::{STOPPED, error_text, execute};
 use super::{Client, ClientError};
 use crate::node::Node;
+use crate::parts::Stage;
 use crate::session::{Flow, Session};
 
 /// A message that was published to a channel.
@@ -98,6 +99,9 @@ impl Client {
             pushes.clear();
         } else if let Ok(Some(Value::Error(text))) = Value::decode(&mut pushes) {
             return Err(ClientError::reply(&error_text(node, text)));
+        }
+        if flow == Flow::Close && node.stage() == Stage::Ended {
+            return Err(ClientError::Reply(STOPPED.into()));
         }
         if flow == Flow::Close {
             let cause = node.readiness().err().map_or_else(String::new, |cause| format!(": {cause}"));

@@ -3,8 +3,7 @@
 //! Dropping a [`Watch`] leaves no watched key behind.
 
 use std::marker::PhantomData;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use quorate_resp::{Request, Value};
 
@@ -24,8 +23,16 @@ pub struct Watch<'a> {
     /// The id of the session that watches the keys. An unknown outcome replaces the session.
     session_id: u64,
     /// Set after `EXEC`, which unwatches the keys.
-    pub(super) is_committed: Arc<AtomicBool>,
+    pub(super) outcome: Arc<OnceLock<Outcome>>,
     client: PhantomData<&'a Client>,
+}
+
+/// What `EXEC` has done.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Outcome {
+    Committed,
+    Conflict,
+    Rejected,
 }
 
 impl std::fmt::Debug for Watch<'_> {
@@ -67,7 +74,7 @@ impl Watch<'_> {
     ) -> Result<Self, ClientError> {
         let mut turn = connection.turn().await;
         let session_id = turn.session().client().id;
-        let mut watch = Watch { turn, session_id, is_committed: Arc::default(), client: PhantomData };
+        let mut watch = Watch { turn, session_id, outcome: Arc::default(), client: PhantomData };
         let args: Vec<&[u8]> =
             std::iter::once(b"WATCH".as_slice()).chain(keys.iter().map(AsRef::as_ref)).collect();
         watch.execute(&args).await?;
@@ -98,7 +105,11 @@ impl Watch<'_> {
     /// Runs requests that end with `EXEC`.
     pub(super) async fn finish(mut self, requests: Vec<Request>) -> Result<Vec<Value>, ClientError> {
         let replies = self.round_trip(requests).await?;
-        self.is_committed.store(true, Relaxed);
+        self.outcome.get_or_init(|| match replies.last() {
+            Some(Value::Array(_)) => Outcome::Committed,
+            Some(Value::Error(_)) => Outcome::Rejected,
+            _ => Outcome::Conflict,
+        });
         Ok(replies)
     }
 
@@ -112,7 +123,7 @@ impl Watch<'_> {
 
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
-        if !self.is_committed.load(Relaxed) {
+        if self.outcome.get().is_none() {
             let session = self.turn.session();
             session.leave();
             session.reopen();

@@ -6,8 +6,6 @@ mod replies;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use quorate_resp::{Request, Value};
 
 use self::args::Arguments;
@@ -15,11 +13,12 @@ pub use self::args::{ToArgs, ToCommands};
 pub use self::error::{CallError, CallErrorKind};
 pub use self::replies::FromReply;
 use super::connection::Connection;
-use super::transaction::transaction_result;
+use super::transaction::{Outcome, transaction_result};
 use super::{Client, ClientError, Watch, to_request};
 
 const NO_CONFLICT: &str =
     "the attempt has returned `None` without a transaction; to finish without a write, return `Some`";
+const COMMITTED: &str = "the attempt has returned `None` although its transaction has committed; return `None` only after a conflict";
 
 /// A value that is stored as JSON. It is one argument, and converts from a string reply.
 ///
@@ -108,7 +107,7 @@ impl Client {
     ///
     /// # Errors
     /// The first error of an attempt, or of its `WATCH`. An attempt that returns `None` without a transaction is
-    /// [`CallErrorKind::Rejected`].
+    /// [`CallErrorKind::Rejected`], and one that does so after a commit is [`CallErrorKind::HasWritten`].
     pub async fn optimistic<T, E, F>(
         &self,
         keys: &[impl AsRef<[u8]>],
@@ -124,12 +123,14 @@ impl Client {
         loop {
             let watch =
                 Watch::start(&connection, keys).await.map_err(|error| CallError::of("WATCH", error))?;
-            let is_committed = watch.is_committed.clone();
-            match attempt(watch).await? {
-                Some(result) => return Ok(result),
-                None if is_committed.load(Relaxed) => {}
-                None => return Err(CallError::new(CallErrorKind::Rejected, NO_CONFLICT.into()).into()),
-            }
+            let outcome = watch.outcome.clone();
+            let (kind, message) = match (attempt(watch).await?, outcome.get()) {
+                (Some(result), _) => return Ok(result),
+                (None, Some(Outcome::Conflict)) => continue,
+                (None, Some(Outcome::Committed)) => (CallErrorKind::HasWritten, COMMITTED),
+                (None, Some(Outcome::Rejected) | None) => (CallErrorKind::Rejected, NO_CONFLICT),
+            };
+            return Err(CallError::new(kind, message.into()).into());
         }
     }
 }

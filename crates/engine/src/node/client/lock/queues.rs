@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
@@ -12,8 +12,17 @@ use tokio_util::sync::CancellationToken;
 use super::claim::{Attempt, Claim};
 use crate::node::client::{ClientError, Subscription};
 
-/// tokio's mutex is fair. It holds the subscription to the lock's releases, once somebody has had to wait.
-type Queue = tokio::sync::Mutex<Option<Subscription>>;
+/// tokio's mutex is fair.
+type Queue = tokio::sync::Mutex<Head>;
+
+/// What the first waiter passes on to the next.
+#[derive(Default)]
+struct Head {
+    /// The subscription to the lock's releases, once somebody has had to wait.
+    releases: Option<Subscription>,
+    /// When the last failed attempt began, and its error.
+    failure: Option<(Instant, ClientError)>,
+}
 
 /// The queues that have a waiter, by the lock's channel.
 #[derive(Default)]
@@ -39,22 +48,29 @@ impl LockQueues {
 
 /// Waits until the lock is acquired. A cancellation interrupts only the waits, and never an attempt.
 pub(super) async fn contend(claim: &Claim, cancelled: &CancellationToken) -> Result<Attempt, ClientError> {
-    let given_up = Ok(Attempt::Held { remaining: Duration::ZERO });
+    let (given_up, joined) = (Ok(Attempt::Held { remaining: Duration::ZERO }), Instant::now());
     let (queues, channel) = (&claim.node().inner.lock_queues, claim.release_channel());
     let queue = scopeguard::guard(queues.join(&channel), |queue| queues.leave(&channel, queue));
-    let Some(mut releases) = cancelled.run_until_cancelled(queue.lock()).await else { return given_up };
+    let Some(mut head) = cancelled.run_until_cancelled(queue.lock()).await else { return given_up };
+    let Head { releases, failure } = &mut *head;
+    // That attempt stood for this waiter too. Otherwise each would wait for `hold-max` in turn.
+    if let Some((_, error)) = failure.as_ref().filter(|(began, _)| joined < *began) {
+        return Err(error.clone());
+    }
     while !cancelled.is_cancelled() {
         // The next attempt covers all earlier releases.
         while let Some(release) = releases.as_mut().and_then(|releases| releases.recv().now_or_never()) {
             releases.take_if(|_| release.is_err());
         }
-        let remaining = match claim.acquire().await? {
+        let began = Instant::now();
+        let mut record = |error: &ClientError| *failure = Some((began, error.clone()));
+        let remaining = match claim.acquire().await.inspect_err(&mut record)? {
             Attempt::Held { remaining } => remaining,
             acquired @ Attempt::Acquired { .. } => return Ok(acquired),
         };
-        let Some(subscription) = &mut *releases else {
+        let Some(subscription) = releases else {
             // The next attempt finds a release from before the subscription.
-            *releases = Some(claim.client().subscribe(&[&channel]).await?);
+            *releases = Some(claim.client().subscribe(&[&channel]).await.inspect_err(record)?);
             continue;
         };
         if let Some(Ok(Err(_))) =

@@ -7,7 +7,7 @@ use crate::requests::batcher::STOPPING;
 use crate::session::REMOVED;
 
 /// The codes with which a node rejects a command for the time being.
-const TEMPORARY_CODES: [&str; 4] = ["CLUSTERDOWN", "LOADING", "OOM", "MISCONF"];
+const TEMPORARY_CODES: [&str; 5] = ["BUSY", "CLUSTERDOWN", "LOADING", "OOM", "MISCONF"];
 
 /// The error of a typed call. Its [kind](CallError::kind) says whether the call has taken effect, and what to do.
 ///
@@ -37,8 +37,8 @@ pub struct CallError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum CallErrorKind {
-    /// Nothing was executed, and a later attempt may succeed: the node is starting, has no quorum, or lacks memory or disk
-    /// space. It may already have waited for `hold-max`.
+    /// Nothing was executed, and a later attempt may succeed: the node is starting, has no quorum, runs a long script, or
+    /// lacks memory or disk space. It may already have waited for `hold-max`.
     Retry,
     /// Nothing was changed, and the same call would fail again: a wrong argument, a key of another type, or a script's error.
     Rejected,
