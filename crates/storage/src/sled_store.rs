@@ -91,9 +91,7 @@ impl SledStore {
         match health {
             Health::Healthy => return Ok(()),
             Health::WriteFailed(_) => self.check_free(OPEN_BYTES)?,
-            Health::SyncFailed => {
-                self.check_free(self.read(DurableSled::file_bytes).unwrap_or(0) + OPEN_BYTES)?
-            }
+            Health::SyncFailed => self.check_free(self.copy_bytes() + OPEN_BYTES)?,
         }
         let mut db = self.db.write();
         drop(db.take());
@@ -141,6 +139,12 @@ impl SledStore {
             replaced.discard();
         }
         Ok(())
+    }
+
+    /// Returns the size of the data file that a repair copies. After a failed rewrite, the open database is another and
+    /// larger one, whose space only the repair frees.
+    fn copy_bytes(&self) -> u64 {
+        fs::metadata(self.dir.join("db")).map_or(0, |file| file.len())
     }
 
     fn check_free(&self, needed_bytes: u64) -> Result<(), Error> {
@@ -232,6 +236,23 @@ mod tests {
         drop(store);
         let (store, found) = SledStore::open(&root).unwrap();
         assert_eq!((found, has(&store, b"before"), has(&store, b"after")), (Opened::Existing, true, true));
+    }
+
+    #[test]
+    fn after_a_failed_rewrite_a_repair_needs_no_space_for_the_replaced_database() {
+        let parent = tempfile::tempdir().unwrap();
+        let root = parent.path().join("store");
+        let (store, _) = SledStore::open(&root).unwrap();
+        // A sparse file that exceeds the free space.
+        let too_large = 2 * crate::disk::free_bytes_at(parent.path()).unwrap();
+        fs::File::options().write(true).open(root.join("db")).unwrap().set_len(too_large).unwrap();
+        // The state of a rewrite that has renamed the new database, and could not open it.
+        DurableSled::open(&root.with_extension("new")).unwrap().0.commit(set(b"new")).unwrap();
+        *store.health.lock() = Health::SyncFailed;
+        assert!(matches!(store.repair(), Err(Error::DiskFull { .. })));
+        fs::rename(&root, root.with_extension("old")).and_then(|()| finish_rewrite(&root)).unwrap();
+        store.repair().unwrap();
+        assert!(has(&store, b"new"));
     }
 
     #[test]
