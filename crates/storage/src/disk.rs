@@ -28,7 +28,7 @@ pub mod sim;
 
 pub use access::{Unwritable, check_writable};
 pub use real::RealDisk;
-pub(crate) use real::{free_bytes_at, make_dir};
+pub(crate) use real::{RealLock, free_bytes_at, make_dir};
 
 /// A directory that holds a node's data. Calls block; they come from the log's threads, snapshot tasks and startup.
 pub trait Disk: Send + Sync + 'static {

@@ -15,7 +15,7 @@ use crate::{
     apply_trace::{self, Crash},
     corrupt_tail::CorruptTail,
     data_dir::LOCK_PATH,
-    disk::{Disk, File, LockGuard, RealDisk},
+    disk::{Disk, File, LockGuard, RealDisk, RealLock},
     error::Error,
     id::{Entry, LogId},
     identity::{IDENTITY_PATH, Identity},
@@ -37,7 +37,7 @@ pub struct StoppedDir {
     pub corruption: Option<Error>,
     log: Inspection,
     disk: ReadOnlyDisk,
-    _lock: Option<fs::File>,
+    _lock: Option<RealLock>,
 }
 
 impl StoppedDir {
@@ -118,7 +118,7 @@ impl StoppedDir {
 }
 
 /// Takes a shared lock, which keeps a node out, without writing to the file. A copy of a directory may lack the file.
-fn lock(root: &Path) -> Result<Option<fs::File>, Error> {
+fn lock(root: &Path) -> Result<Option<RealLock>, Error> {
     let mut file = match fs::File::open(root.join(LOCK_PATH)) {
         Ok(file) => file,
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
@@ -127,7 +127,7 @@ fn lock(root: &Path) -> Result<Option<fs::File>, Error> {
         Err(error) => return Err(Error::io("open", LOCK_PATH, error)),
     };
     match file.try_lock_shared() {
-        Ok(()) => Ok(Some(file)),
+        Ok(()) => Ok(Some(RealLock(file))),
         Err(fs::TryLockError::WouldBlock) => {
             let mut holder = String::new();
             let holder = file.read_to_string(&mut holder).ok().and_then(|_| holder.trim().parse().ok());

@@ -168,7 +168,7 @@ impl Disk for RealDisk {
         file.set_len(0)?;
         file.seek(SeekFrom::Start(0))?;
         file.write_all(content)?;
-        Ok(Box::new(RealLock { _file: file }))
+        Ok(Box::new(RealLock(file)))
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
@@ -180,9 +180,14 @@ impl Disk for RealDisk {
     }
 }
 
-struct RealLock {
-    // Closing the file releases the lock.
-    _file: fs::File,
+/// A locked file.
+pub(crate) struct RealLock(pub(crate) fs::File);
+
+impl Drop for RealLock {
+    /// Closing is not enough: a child process that another thread is starting shares the lock until its `exec`.
+    fn drop(&mut self) {
+        let _ = self.0.unlock();
+    }
 }
 
 impl LockGuard for RealLock {}
@@ -291,5 +296,16 @@ mod tests {
         assert!(!file.direct.append(&file.file, 0, &slices).unwrap());
         file.write_at(0, &slices).unwrap();
         assert_eq!(file.append_durably(0, &slices).unwrap_err().kind(), io::ErrorKind::InvalidInput);
+    }
+
+    #[test]
+    fn a_lock_ends_although_a_child_process_still_has_its_descriptor() {
+        let named = tempfile::NamedTempFile::new().unwrap();
+        let (file, other) = (named.reopen().unwrap(), named.reopen().unwrap());
+        file.try_lock().unwrap();
+        let (_inherited, lock) = (file.try_clone().unwrap(), RealLock(file));
+        assert!(other.try_lock().is_err());
+        drop(lock);
+        other.try_lock().unwrap();
     }
 }
