@@ -16,6 +16,13 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Client(Connection);
 
+impl Drop for Client {
+    /// Closing is not enough: a child process that another test is starting keeps the socket open until its `exec`.
+    fn drop(&mut self) {
+        let _ = self.0.socket().tcp().shutdown(std::net::Shutdown::Write);
+    }
+}
+
 impl Client {
     /// Connects.
     pub fn connect(address: SocketAddr) -> io::Result<Client> {
