@@ -16,11 +16,11 @@
 //! A client may send a whole pipeline before it reads, so waiting for it to read could deadlock. Requests are therefore
 //! still read and executed while the socket is full, for as long as the [`Meter`] allows.
 
+mod socket;
 mod waiting;
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -28,13 +28,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorate_engine::session::{Backend, ConnectedClient, Flow, OUTPUT_BYTES_PAUSE, ServerContext, Session};
+use quorate_engine::session::{Backend, ConnectedClient, Flow, ServerContext, Session};
 use quorate_resp::{Decoder, ProtocolError, Request};
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::input::{Input, READ_AHEAD_BYTES_MAX, read_ahead};
+use crate::input::{Input, read_ahead};
 use crate::latch::{Latch, Timer};
 use crate::login_limits::LoginLimits;
 use crate::meter::Meter;
@@ -231,46 +231,6 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         }
         self.session.take_pushes();
         self.take_output()
-    }
-
-    /// Writes what the socket accepts without blocking. As in Redis, an unauthenticated client gets replies only after
-    /// all of its input is processed, so that its output limit does not depend on the size of the socket buffers.
-    fn write_ready(&mut self) -> Result<(), End> {
-        if !self.input.bytes.is_empty() && self.session.must_authenticate() {
-            return Ok(());
-        }
-        if self.client.has_waited_for_unwritten() && self.writer.is_closed() {
-            return Err(End::Disconnected);
-        }
-        while !self.output.is_empty() {
-            match self.output.write_some(&mut self.writer).now_or_never() {
-                Some(written) => self.on_write(written)?,
-                None => break,
-            }
-        }
-        // Even with replies switched off, pending deliveries are complete once nothing is left to write.
-        ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer)
-    }
-
-    /// Drops the replies to a client that has closed, so that the rest of its requests can run. Ends the connection if
-    /// that rest exceeds what is read ahead, the replies are large, or they hold a popped element, which must be put back.
-    fn on_failed_write(&mut self) -> Result<(), End> {
-        if self.unfinished || self.output.bytes() >= OUTPUT_BYTES_PAUSE || self.client.has_unwritten() {
-            return Err(End::Disconnected);
-        }
-        let bytes_max = READ_AHEAD_BYTES_MAX + self.meter.group_bytes_max();
-        while !self.input_ended && self.input.bytes.len() < bytes_max {
-            let read = poll_fn(|context| self.input.poll_read(&mut self.reader, context, false));
-            // Nothing more can arrive.
-            let read = read.now_or_never().and_then(Result::ok).unwrap_or(0);
-            self.on_read(Ok(read));
-        }
-        if !self.input_ended || self.input.bytes.is_empty() {
-            return Err(End::Disconnected);
-        }
-        self.output = Output::default();
-        self.publish_output_size();
-        Ok(())
     }
 
     /// Decodes and executes the buffered input. Returns false if there is none, or the output is full.
@@ -486,33 +446,6 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         if self.output.is_empty() {
             self.output.release();
         }
-    }
-
-    fn on_read(&mut self, read: io::Result<usize>) -> Event {
-        let Ok(read) = read else { return Event::End(End::Disconnected) };
-        if read == 0 {
-            self.input_ended = true;
-            self.client.note_input_ended();
-        }
-        self.active = self.now();
-        self.input.record_read(self.active);
-        let stats = &server_context(&self.session).stats;
-        stats.reads.fetch_add(1, Relaxed);
-        stats.input_bytes.fetch_add(read as u64, Relaxed);
-        Event::Progress
-    }
-
-    fn on_write(&mut self, written: io::Result<usize>) -> Result<(), End> {
-        let Ok(written) = written else { return self.on_failed_write() };
-        if written > 0 {
-            self.active = self.now();
-            self.meter.note_written();
-        }
-        self.publish_output_size();
-        let stats = &server_context(&self.session).stats;
-        stats.writes.fetch_add(u64::from(written > 0), Relaxed);
-        stats.output_bytes.fetch_add(written as u64, Relaxed);
-        ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer)
     }
 
     /// Checks the timeouts, and releases unused buffers.
