@@ -70,6 +70,8 @@ async fn an_opened_directory_grows_to_its_listed_voters() {
     single.stop().await;
     let site = list_two_more_peers(single.dir.path()).await;
     until(async || voters(&site.nodes[1]).await == 3).await;
+    // A node becomes a voter once its log has caught up, which can be before it serves.
+    until(async || site.nodes.iter().all(|node| node.readiness().is_ok())).await;
     site.nodes[0].kill().await;
     assert_eq!(completes(site.nodes[2].client().get("key")).await, Ok(Some("value".into())));
     site.stop().await;
