@@ -145,7 +145,7 @@ impl<B: Backend> Session<B> {
                 }
                 Err(failure) => return self.fail_request(command, style, failure).into(),
             };
-            if self.withholds_delivery() {
+            if self.withholds_delivery(command) {
                 return Step::Close;
             }
             match self.deliveries.claim(&self.backend, &self.client).await {
@@ -161,9 +161,10 @@ impl<B: Backend> Session<B> {
 
     /// Returns whether an element that was popped for the client goes back instead. A stopping node has closed the
     /// worker's other connections, and Celery, for one, then discards the job. With at-most-once delivery, the element
-    /// would be lost if the node stopped before its return had committed.
-    fn withholds_delivery(&self) -> bool {
+    /// would be lost if the node stopped before its return had committed. A stream's entries cannot always be returned.
+    fn withholds_delivery(&self, command: &Command) -> bool {
         self.backend.is_stopping()
+            && command.name != "xreadgroup"
             && self.client.blocking.is_served()
             && !self.login.is_direct_caller()
             && !self.tunables.settings().delivers_at_most_once()

@@ -69,6 +69,22 @@ async fn a_stopping_node_puts_a_popped_element_back_unless_it_delivers_at_most_o
 }
 
 #[tokio::test]
+async fn a_stopping_node_delivers_the_entries_that_a_consumer_group_has_assigned() {
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut worker, mut other) = (TestClient::to(&node), TestClient::to(&node));
+    other.run("XGROUP CREATE s g $ MKSTREAM").await;
+    let mut read = Box::pin(worker.run("XREADGROUP GROUP g a BLOCK 0 NOACK STREAMS s >"));
+    tokio::select! {
+        reply = &mut read => panic!("it has ended with {reply}"),
+        () = until_blocked(&node, 1) => {}
+    }
+    // After a later delivery, the group could not take the first entry back.
+    other.run("XADD s 1-1 f v\nXADD s 2-1 f v\nXREADGROUP GROUP g b NOACK STREAMS s >").await;
+    node.dismiss();
+    assert!(read.await.contains("1-1"));
+}
+
+#[tokio::test]
 async fn blocking_ends_by_timeout_unblock_or_disconnect() {
     let node: Arc<InMemoryBackend> = Arc::default();
     let mut conn = TestClient::to(&node);
