@@ -20,6 +20,7 @@ const PARSERS: &[(&str, Accepts)] = &[
     ("archive-sealed-file", quorate_archive::fuzzing::sealed_file),
     ("commands-pattern", quorate_commands::fuzzing::pattern),
     ("commands-declared", quorate_commands::fuzzing::declared_file),
+    ("commands-library", quorate_commands::fuzzing::library),
     ("commands-payload", quorate_commands::fuzzing::payload),
     ("commands-requests", quorate_commands::fuzzing::requests),
     ("commands-setting", quorate_commands::fuzzing::setting),

@@ -67,6 +67,24 @@ fn a_read_counts_on_every_node_and_only_a_script_that_can_write_logs_it() {
 }
 
 #[test]
+fn only_the_functions_that_reach_the_command_make_nodes_log_their_reads() {
+    let cluster = cluster_with_idle_keys(&["key"]);
+    let library = "#!lua name=app
+        local function idle(key) return redis.call('OBJECT', 'IDLETIME', key) end
+        redis.register_function('sweep', function(_, args) redis.call('INCR', 'runs') return idle(args[1]) end)
+        redis.register_function{function_name='ping', callback=function() return 1 end, flags={'no-writes'}}";
+    let mut job = cluster.client(2);
+    call(&mut job, &["FUNCTION", "LOAD", library]);
+    get(&cluster, 0, "missing");
+    let written = reported(&cluster, 0, "last_log");
+    assert_read_counts(&cluster, "key", || {
+        assert_eq!(job.integer(&["FCALL_RO", "ping", "0"]), 1);
+        assert_eq!(reported(&cluster, 0, "last_log"), written);
+        job.integer(&["FCALL", "sweep", "0", "key"])
+    });
+}
+
+#[test]
 fn the_reads_of_a_node_that_is_down_or_has_restarted_still_count() {
     let mut cluster = cluster_with_idle_keys(&["key"]);
     let (mut job, began) = (cluster.client(0), std::time::Instant::now());

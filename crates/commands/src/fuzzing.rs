@@ -212,6 +212,13 @@ pub fn pattern(bytes: &[u8]) -> bool {
     matches
 }
 
+/// Fuzzes the search for the functions of a library that ask for no idle time.
+pub fn library(code: &[u8]) -> bool {
+    let unaffected = crate::idle_time::reach::unaffected_functions(code);
+    assert!(!unaffected.iter().any(|name| name.eq_ignore_ascii_case(b"idletime")), "its registration asks");
+    !unaffected.is_empty()
+}
+
 /// Fuzzes cluster settings. The input is a name, a space and a value. An accepted value must round-trip.
 pub fn setting(bytes: &[u8]) -> bool {
     let space = bytes.iter().position(|byte| *byte == b' ').unwrap_or(bytes.len());

@@ -9,7 +9,10 @@
 //!
 //! Invariant: marks affect only a reply that a single node computes.
 
+pub(crate) mod reach;
+
 use quorate_keyspace::{Entry, Millis};
+use quorate_script::Library;
 
 use crate::{Command, Read, State, tracks_reads};
 
@@ -63,11 +66,22 @@ pub fn may_be_asked_by_stored(state: &State) -> bool {
     state.scripts.may_ask_idle_time()
 }
 
-/// Like [`asked_in`], for the cached script with this hash, or the library of this function.
+/// Returns what each function of a library may ask for, or nothing if none asks.
+pub(crate) fn asked_by_functions(library: &Library) -> Vec<Asked> {
+    let asked = asked_in(&library.code);
+    if asked == Asked::NoKey {
+        return Vec::new();
+    }
+    let unaffected = reach::unaffected_functions(&library.code);
+    let names = library.functions.iter().map(|function| function.name.as_bytes());
+    names.map(|name| if unaffected.contains(name) { Asked::NoKey } else { asked }).collect()
+}
+
+/// Like [`asked_in`], for the cached script with this hash, or the function with this name.
 pub fn asked_by_stored(state: &State, name: &[u8]) -> Asked {
     let script = || state.scripts.script(&std::str::from_utf8(name).ok()?.to_ascii_lowercase());
-    let library = || state.scripts.function(name).map(|(loaded, _)| asked_in(&loaded.library.code));
-    script().map(|script| asked_in(&script.code)).or_else(library).unwrap_or(Asked::NoKey)
+    let function = || state.scripts.asked_by_function(name);
+    script().map(|script| asked_in(&script.code)).or_else(function).unwrap_or(Asked::NoKey)
 }
 
 /// Returns the seconds since the last access to a key.

@@ -147,6 +147,17 @@ fn any_pattern() {
 }
 
 #[test]
+fn any_library() {
+    let valid = "#!lua name=app
+        local function idle(key) return redis.call('object', \"idletime\", key) end --[==[ comment ]==]
+        redis.register_function('sweep', function(keys) for _, key in ipairs(keys) do idle(key) end end)
+        redis.register_function{function_name=[[hit]], callback=function() return 'it\\'s' end} -- comment";
+    Parser::new("commands-library", library, vec![valid.into()])
+        .words(["function ", " end", "local ", "'idletime'", "[=[", "]=]", "--", "\\", "(", ")"])
+        .fuzz(3000);
+}
+
+#[test]
 fn any_setting() {
     let defaults = Settings::default().get(&Settings::default(), &[b"*"]);
     let of_cluster =

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use quorate_keyspace::{CowMap, CowTree, Seed, TreeItem};
 use quorate_script::{Flags, Function, Library, sha1_hex};
 
-use crate::idle_time::is_asked_in;
+use crate::idle_time::{Asked, asked_by_functions, is_asked_in};
 
 /// The maximum size of a script or library. Compilation cannot be interrupted, and can take 5 µs per byte.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 1024 * 1024;
@@ -50,11 +50,17 @@ pub(crate) enum CacheKind {
 pub(crate) struct LoadedLibrary {
     pub(crate) sha: String,
     pub(crate) library: Library,
+    /// By the position of the function. Empty if the library does not name `OBJECT IDLETIME`.
+    idle_times: Vec<Asked>,
 }
 
 impl LoadedLibrary {
     pub(crate) fn new(library: Library) -> Arc<LoadedLibrary> {
-        Arc::new(LoadedLibrary { sha: sha1_hex(&library.code), library })
+        Arc::new(LoadedLibrary {
+            sha: sha1_hex(&library.code),
+            idle_times: asked_by_functions(&library),
+            library,
+        })
     }
 }
 
@@ -281,6 +287,13 @@ impl Scripts {
         Some((loaded, &loaded.library.functions[*position]))
     }
 
+    /// Returns the idle times that a function may ask for, if its library asks for any.
+    pub(crate) fn asked_by_function(&self, name: &[u8]) -> Option<Asked> {
+        let name = std::str::from_utf8(name).ok()?;
+        let (loaded, position) = self.libraries.functions.get(&name.to_ascii_lowercase())?;
+        loaded.idle_times.get(*position).copied()
+    }
+
     /// Adds a library whose name and functions are new.
     pub(crate) fn add_library(&mut self, library: Library) {
         self.add_loaded(LoadedLibrary::new(library));
@@ -290,7 +303,7 @@ impl Scripts {
     pub(crate) fn add_loaded(&mut self, loaded: Arc<LoadedLibrary>) {
         let libraries = Arc::make_mut(&mut self.libraries);
         libraries.bytes += loaded.library.code.len();
-        libraries.asks_idle_time |= is_asked_in(&loaded.library.code);
+        libraries.asks_idle_time |= !loaded.idle_times.is_empty();
         libraries.registered_bytes += registered_bytes(&loaded.library);
         for (position, function) in loaded.library.functions.iter().enumerate() {
             libraries.function_names_bytes += function.name.len();
