@@ -10,8 +10,8 @@ use serde_json::json;
 
 use self::proxy::{Fault, Proxy};
 use crate::{
-    call_ok, cluster_status, make_leader, prepare_cluster, run_at, start_cluster, start_nodes, wait_for,
-    wait_until_info,
+    call_ok, cluster_status, finding_in, make_leader, prepare_cluster, run_at, start_cluster, start_nodes,
+    wait_for, wait_until_info,
 };
 
 const WITH_SENTINEL: [&str; 4] = ["--sentinel-bind", "127.0.0.1:0", "--roles", "any"];
@@ -100,6 +100,31 @@ fn no_node_is_ready_while_heartbeats_flow_and_nothing_commits() {
     wait_until("no node is ready", || cluster.nodes.iter().all(|node| node.get("/readyz").is_err()));
     proxies.iter().for_each(|proxy| proxy.set(Fault::None));
     cluster.wait_ready();
+}
+
+/// Sentinel clients and HAProxy would leave it, and clients would resend the writes that it has committed.
+#[test]
+fn a_leader_behind_a_long_read_keeps_its_role_and_its_clients() {
+    /// Longer than it takes to notice an outage and to transfer leadership.
+    const LONG: Duration = Duration::from_secs(7);
+    let cluster =
+        start_cluster(3, &["--sentinel-bind", "127.0.0.1:0", "--election", "2s", "--hold-max", "4s"]);
+    let leader = cluster.leader();
+    let (mut reader, mut writer) = (cluster.client(leader), cluster.client(leader));
+    call_ok(&mut reader, &["CONFIG", "SET", "script-max-steps", "10000000000"]);
+    reader.send(&[&["EVAL_RO", "while true do end", "0"]]).unwrap();
+    wait_for("the script runs", || {
+        finding_in(&cluster.nodes[leader].get("/v1/doctor/full").ok()?, "long-command")
+    });
+    writer.send(&[&["INCR", "n"]]).unwrap();
+    wait_not_ready(&cluster, leader, "EVAL_RO is still running");
+    let (mut observer, began) = (cluster.client(leader), Instant::now());
+    wait_until("the read has lasted long", || {
+        let info = observer.text(&["INFO", "replication"]).unwrap();
+        assert!(info.contains("role:master"), "{info}");
+        began.elapsed() > LONG
+    });
+    assert_eq!(cluster.client(cluster.follower()).integer(&["INCR", "n"]), 2);
 }
 
 #[test]

@@ -53,8 +53,8 @@ class Trial:
         self.problems: list[str] = []
         self.unserved: dict[str, str] = {}
 
-    def expect(self, phase: str, problems: Callable[[], Iterator[str]]) -> None:
-        self.problems += [f"{phase}: {problem}" for problem in remaining(problems)]
+    def expect(self, phase: str, problems: Callable[[], Iterator[str]], delay: int = 0) -> None:
+        self.problems += [f"{phase}: {problem}" for problem in remaining(problems, delay + SETTLE_TIMEOUT)]
 
     def require(self, phase: str, problems: Callable[[], Iterator[str]]) -> None:
         if found := remaining(problems, 2 * SETTLE_TIMEOUT):
@@ -117,7 +117,7 @@ class QuorateTrial(Trial):
                 yield from self.wrong_replies()
             yield from unserved(period, self.required)
 
-        self.expect("during the fault", problems)
+        self.expect("during the fault", problems, self.scenario.grace_period)
         self.unserved = period.unserved()
         if not self.scenario.cause or self.scenario.replies != REPLICA:
             return None

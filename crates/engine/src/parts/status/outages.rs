@@ -1,6 +1,6 @@
 //! The task that turns a lasting lack of readiness into an *outage*, during which the node shows itself as a replica.
 //!
-//! Invariant: an ordinary failover, a start and a graceful shutdown are no outage.
+//! Invariant: an ordinary failover, a start, a graceful shutdown and a command of ordinary length are no outage.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,6 +18,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// After an outage, a client has this long to show that it does not remember the node as a replica.
 const STALE_ROLE_TIMEOUT: Duration = Duration::from_millis(400);
+/// A command always ends, and its node then answers the writes behind it. Clients that are moved away sooner would resend
+/// them. This exceeds the time of the slowest script within the default step budget.
+const LONG_COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Status {
     pub(crate) fn start_outage_watch(self: &Arc<Self>, tasks: &Tasks) {
@@ -39,6 +42,7 @@ impl Status {
             Ok(()) | Err(NotReady::Draining | NotReady::AwaitingVote { .. }) => false,
             // Until then it replies -LOADING to PING.
             Err(NotReady::Starting(_)) => self.lifecycle.has_caught_up(),
+            Err(NotReady::LongCommand { .. }) if !self.has_overdue_command() => false,
             // If all nodes have the same problem, clients do better to stay: they can still read and delete data, or their
             // requests are about to run.
             Err(
@@ -49,6 +53,11 @@ impl Status {
             ) => self.ready_peers().next().is_some(),
             Err(_) => true,
         }
+    }
+
+    fn has_overdue_command(&self) -> bool {
+        let longest = self.context.long_commands.longest();
+        longest.is_some_and(|command| Duration::from_millis(command.running_ms) >= LONG_COMMAND_TIMEOUT)
     }
 
     fn ready_peers(&self) -> impl Iterator<Item = MemberFacts> {
