@@ -301,6 +301,8 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
             node.drain().await;
         }
         let began = tokio::time::Instant::now();
+        // Before any connection closes: a worker that has lost its other connections may discard a job that it still gets.
+        node.dismiss();
         tokio::join!(biased; clients.shutdown(), node.finish_streams(&streams));
         let waited = began.elapsed();
         others.shutdown().await;
