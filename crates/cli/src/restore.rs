@@ -181,8 +181,8 @@ fn print_staged(
     let next = if options.join.is_empty() {
         "the new cluster forms when all its nodes have started, from the state on the lowest-numbered one"
     } else {
-        "this node is no voter, so restore the lowest-numbered voter too before you start the voters, or they form an \
-         empty cluster"
+        "this node has join and forms no cluster, so restore the lowest-numbered node with peers too before you start \
+         those nodes, or they form an empty cluster"
     };
     output::line(&format!("staged in {}; {next}", options.data_dir.display()));
 }

@@ -57,7 +57,7 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "LOCATION", value_parser = location, conflicts_with = "from")]
     archive: Option<String>,
     /// Give all nodes this setting, such as read-mode=lease. An empty value removes it; an empty resp-bind also
-    /// closes the plaintext port if clients have another. Can be repeated.
+    /// closes the plaintext port if `tls-port` has a host. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
     /// Make new certificates valid for this name too, such as that of a load balancer. Can be repeated.
@@ -307,13 +307,9 @@ fn changed_site(
     Ok(site)
 }
 
-/// Gives `resp-bind` an empty value if clients have another way in. Without a value, it has its default.
+/// Gives `resp-bind` an empty value if other hosts can use TLS instead. Without a value, it has its default.
 fn close_plaintext_port(site: &mut Site) {
-    let has_other_listener = match site.settings.get("tls-port") {
-        Some(port) => port.contains(':'),
-        None => site.settings.contains_key("unixsocket"),
-    };
-    if has_other_listener {
+    if site.settings.get("tls-port").is_some_and(|port| port.contains(':')) {
         site.settings.entry(RESP_BIND.name.to_owned()).or_default();
     } else if !site.settings.contains_key(RESP_BIND.name) {
         output::line(&format!(

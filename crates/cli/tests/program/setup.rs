@@ -85,7 +85,9 @@ fn the_first_steps_test_the_backup_or_say_that_there_is_none() {
 
 #[test]
 fn an_empty_resp_bind_closes_the_plaintext_port_or_says_that_it_stays() {
-    for (more, bind) in [("--set tls-port=0.0.0.0:6380", Some("")), ("", None)] {
+    for (more, bind) in
+        [("--set tls-port=0.0.0.0:6380", Some("")), ("", None), ("--set unixsocket=/run/q.sock", None)]
+    {
         let dir = tempfile::tempdir().unwrap();
         let printed =
             succeeds(&format!("init --dir {} {HOSTS} --set resp-bind= {more}", dir.path().display()));
