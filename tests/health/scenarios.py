@@ -313,7 +313,9 @@ SCENARIOS = [
     Scenario("apply-paused", exhaust_memory, redis_stalls, "apply is paused", flags=("--process-memory-max=256mb",)),
     Scenario("partitioned-leader", partition, redis_partitions_master, "has no quorum"),
     Scenario("no-leader", partition, partition, "no leader is reachable", leader=2),
-    Scenario("long-command", run_endless_script, redis_runs_endless_script, "EVAL_RO is still running", grace_period=120),
+    Scenario(
+        "long-command", run_endless_script, redis_runs_endless_script, "EVAL_RO is still running", grace_period=120
+    ),
     Scenario("removed", remove, None, "has been removed", REMOVED, is_permanent=True),
     Scenario("no-quorum", crash_others, redis_crashes_others, "has no quorum", can_serve=False),
     Scenario("commit-stalled", hang_other_disks, redis_pauses_replicas, "has not reached a quorum", can_serve=False),

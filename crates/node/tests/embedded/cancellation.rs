@@ -1,13 +1,14 @@
 //! Calls that the application drops, or stops polling.
 
-use std::collections::VecDeque;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join_all};
 use quorate::admin::Call;
 use quorate::{Client, ClientError, Node, NodeBuilder, Phase, Value};
 use rand::rngs::StdRng;
@@ -224,5 +225,41 @@ async fn a_cancelled_call_on_the_nodes_runtime_does_not_delay_its_client() {
     }
     assert_eq!(run(&client, "GET key").await, Value::Null);
     run(&other, "CLIENT UNPAUSE").await;
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn workers_of_a_node_that_stops_lose_no_job() {
+    // A worker that always finds a job is served until then.
+    let site = Site::start(3, |options| NodeBuilder::from(options).drain_max(Duration::from_secs(1))).await;
+    let (received, producer) = (RefCell::new(BTreeSet::new()), site.nodes[1].client());
+    let work = async |client: Client| {
+        while let Ok(Some((_, job))) = client.blpop(&["jobs"], None).await {
+            received.borrow_mut().insert(job);
+        }
+    };
+    let workers = join_all((0..8).map(|_| work(site.client())));
+    let has_stopped = Cell::new(false);
+    let stop = async {
+        until(async || received.borrow().len() >= 20).await;
+        site.nodes[0].stop().await;
+        has_stopped.set(true);
+    };
+    let produce = async {
+        let mut count = 0;
+        while !has_stopped.get() {
+            count += 1;
+            run(&producer, &format!("RPUSH jobs {count}")).await;
+        }
+        count
+    };
+    let (_, (), count) = completes(async { tokio::join!(workers, stop, produce) }).await;
+    until(async || {
+        let waiting = run(&producer, "LRANGE jobs 0 -1").await;
+        let waiting = waiting.as_array().unwrap().iter().map(|job| job.as_bytes().unwrap().to_vec());
+        waiting.chain(received.borrow().iter().map(|job| job.to_vec())).collect::<BTreeSet<_>>().len()
+            == count
+    })
+    .await;
     site.stop().await;
 }

@@ -93,6 +93,17 @@ async fn a_dropped_connection_is_a_disconnect() {
     site.stop().await;
 }
 
+/// The first replies cannot be written while the later requests execute.
+#[tokio::test]
+async fn a_long_pipeline_runs_to_its_end_after_its_connection_is_dropped() {
+    let site = Site::single().await;
+    let (client, mut writer) = (site.client(), site.nodes[0].connect());
+    writer.write_all("INCR n\r\n".repeat(5000).as_bytes()).await.unwrap();
+    drop(writer);
+    until(async || client.get("n").await == Ok(Some("5000".into()))).await;
+    site.stop().await;
+}
+
 #[tokio::test]
 async fn connections_close_when_their_node_stops_or_fails() {
     for fails in [false, true] {
