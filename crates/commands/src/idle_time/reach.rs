@@ -1,7 +1,7 @@
 //! Finds the functions of a library that cannot reach its `OBJECT IDLETIME`, so that their calls need no preparation.
 //!
 //! The source is split into top-level statements. One *asks* if it has the string `'idletime'`, or uses a name that an asking
-//! statement has outside its function bodies. A registration passes nothing on, because each call loads the library anew.
+//! statement has outside its function bodies. A plain registration passes nothing on, because each call loads the library anew.
 //!
 //! Invariant: in doubt, a function asks. That costs only latency.
 
@@ -44,7 +44,8 @@ pub(crate) fn unaffected_functions(code: &[u8]) -> BTreeSet<&[u8]> {
     }
     let mut pending: Vec<usize> = (0..statements.len()).filter(|at| statements[*at].asks).collect();
     while let Some(position) = pending.pop() {
-        if statements[position].is_registration {
+        // Another call among a registration's arguments may store the function.
+        if statements[position].is_registration && statements[position].outer_calls.len() == 1 {
             continue;
         }
         for name in std::mem::take(&mut statements[position].outer_names) {
@@ -73,7 +74,8 @@ fn statements<'a>(tokens: &[Token<'a>]) -> Vec<Statement<'a>> {
     let mut is_function_name = false;
     for (position, token) in tokens.iter().enumerate() {
         let rest = &tokens[position..];
-        let is_registration = matches!(rest, [Word(_), Symbol(b'.'), Word(b"register_function"), ..]);
+        let is_registration =
+            matches!(rest, [Word(_), Symbol(b'.'), Word(b"register_function"), Symbol(b'(' | b'{'), ..]);
         let is_declaration = matches!(rest, [Word(b"local"), ..] | [Word(b"function"), Word(_), ..]);
         if depth == 0 && (is_registration || is_declaration) {
             all.push(std::mem::replace(&mut current, Statement { is_registration, ..Statement::default() }));
@@ -197,6 +199,8 @@ mod tests {
             "local M = {} local N = M function N.x() ASK end REG('a', function() M[name]() end) REG('b', N.x)",
             "local M = {} REG('a', function() M[1]() end) M[1] = function() ASK end REG('b', M[1])",
             "local M = {} local function x() M[1] = function() ASK end end x() REG('a', M[1]) REG('b', x)",
+            "local M = {} local function keep(f) M[1] = f return f end REG('b', keep(function() ASK end)) REG('a', M[1])",
+            "local M = {} local alias = REG M.x = function() ASK end REG('a', function() M.x() end) alias('b', M.x)",
             "for name, f in pairs{a = function() end, b = function() ASK end} do REG(name, f) end",
             "REG('a', function() ASK end) REG{function_name='c', description='a'} REG(name, function() end)",
         ] {
