@@ -74,7 +74,7 @@ impl<B: Backend> Session<B> {
         if let Some(container) = quorate_commands::lookup(&args[0]) {
             let sub = args.get(1).and_then(|name| container.subcommand(name));
             stats.rejected(sub.unwrap_or(container));
-            let has_unknown_subcommand = args.len() > 1 && matches!(container.route, Route::Container);
+            let has_unknown_subcommand = args.len() > 1 && !container.subcommands.is_empty();
             known = sub.or((!has_unknown_subcommand).then_some(container));
             if is_exec(container) {
                 let reason = text.strip_prefix("ERR ").unwrap_or(&text);

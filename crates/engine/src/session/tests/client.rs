@@ -63,6 +63,7 @@ async fn list_shows_rejected_requests() {
         ("GET", "get"),
         ("CONFIG NOSUCH", "NULL"),
         ("CONFIG GET", "config|get"),
+        ("COMMAND NOSUCH", "NULL"),
         ("PING", "ping"),
     ];
     for (request, shown) in cases {
