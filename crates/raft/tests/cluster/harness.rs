@@ -209,7 +209,8 @@ pub(crate) fn data(number: u64) -> Bytes {
 pub(crate) struct Cluster {
     pub(crate) options: RaftOptions,
     pub(crate) disks: Vec<SimDisk>,
-    pub(crate) addrs: Vec<Option<SocketAddr>>,
+    /// Bound without listening, so that no other socket is given the port of a node that is stopped.
+    ports: Vec<tokio::net::TcpSocket>,
     pub(crate) nodes: Vec<Option<Node>>,
     pub(crate) ballast_bytes: u64,
     /// `Components::peer_committed` for nodes that start.
@@ -234,11 +235,11 @@ pub(crate) fn test_options() -> RaftOptions {
 impl Cluster {
     /// Starts nodes without forming a cluster.
     pub(crate) async fn start(count: usize, options: RaftOptions) -> Self {
-        let (disks, addrs, nodes) = (Vec::new(), Vec::new(), Vec::new());
+        let (disks, ports, nodes) = (Vec::new(), Vec::new(), Vec::new());
         let mut cluster = Self {
             options,
             disks,
-            addrs,
+            ports,
             nodes,
             ballast_bytes: 0,
             peer_committed: None,
@@ -293,7 +294,10 @@ impl Cluster {
     pub(crate) async fn add(&mut self) -> u64 {
         let id = self.disks.len() as u64 + 1;
         self.disks.push(SimDisk::new(id));
-        self.addrs.push(None);
+        let port = tokio::net::TcpSocket::new_v4().expect("a socket");
+        port.set_reuseaddr(true).expect("the node can bind it too");
+        port.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a free port");
+        self.ports.push(port);
         self.nodes.push(None);
         self.boot(id).await;
         id
@@ -308,7 +312,7 @@ impl Cluster {
     }
 
     pub(crate) fn info(&self, id: u64) -> NodeInfo {
-        let peer = self.addrs[id as usize - 1].expect("the node was started").to_string();
+        let peer = self.ports[id as usize - 1].local_addr().expect("it is bound").to_string();
         NodeInfo { number: id as u32, peer, ..NodeInfo::default() }
     }
 
@@ -330,11 +334,10 @@ impl Cluster {
         let (log, _) = Log::open(disk.clone(), options, LogEngineKind::Segments, self.log_executor)
             .expect("the log opens");
         let snapshots = SnapshotStore::open(disk.clone()).expect("the snapshots open");
-        let listen = self.addrs[at].unwrap_or(SocketAddr::from(([127, 0, 0, 1], 0)));
+        let listen = self.ports[at].local_addr().expect("it is bound");
         let listener = TcpNet.bind(listen, false).await.expect("the port is free");
         let transport = Transport::serve(Arc::new(TcpNet), vec![listener], TransportOptions::default())
             .expect("it is bound");
-        self.addrs[at] = Some(transport.local_addr());
         transport.set_identity(PeerIdentity { cluster: 1, node: NodeId(id), incarnation: 1 });
         counter.ballast_bytes.store(self.ballast_bytes, Ordering::Relaxed);
         let components = Components {
