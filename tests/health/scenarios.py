@@ -14,7 +14,8 @@ from harness import UNAVAILABLE, until
 from hosts import ADMIN, APPEND, CONTROL, FORWARD, SNAPSHOT, Host, Site
 
 Fault = Callable[[Site], Iterator[None]]
-ENDLESS_READ = ("EVAL_RO", "while true do end", 0)
+# An empty loop would use up the largest step budget in under a minute.
+ENDLESS_READ = ("EVAL_RO", "while true do redis.call('LCS', KEYS[1], KEYS[1], 'LEN') end", 1, "word")
 # Together nearly half of the memory limit of `apply-paused`.
 PAGES, PAGE_BYTES = 150, 800_000
 
@@ -227,6 +228,7 @@ def run_endless_script(site: Site) -> Iterator[None]:
     """The script is read-only, so it runs on one node. Only a restart ends it."""
     with site.first.client() as client:
         client("CONFIG", "SET", "script-max-steps", 10**10)
+        client("SET", "word", "x" * 1000)
         client.send(*ENDLESS_READ)
         yield
     site.first.stop()
