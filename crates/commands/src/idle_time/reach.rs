@@ -1,7 +1,8 @@
 //! Finds the functions of a library that cannot reach its `OBJECT IDLETIME`, so that their calls need no preparation.
 //!
 //! The source is split into top-level statements. One *asks* if it has the string `'idletime'`, or uses a name that an asking
-//! statement has outside its function bodies. A plain registration passes nothing on, because each call loads the library anew.
+//! statement has outside its function bodies. A registration without other calls affects no other statement, because each
+//! `FCALL` reloads the library.
 //!
 //! Invariant: in doubt, a function asks. That costs only latency.
 
