@@ -48,9 +48,10 @@ pub(crate) fn run(args: &HealthArgs) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{SocketAddr, TcpListener};
+    use std::net::SocketAddr;
 
     use quorate_testkit::fixed_server;
+    use quorate_testkit::process::free_ports;
 
     use super::*;
     use crate::exit::Code;
@@ -83,9 +84,7 @@ mod tests {
 
     #[test]
     fn refused_connection_is_unavailable() {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port of loopback is free");
-        let address = listener.local_addr().expect("it is bound");
-        drop(listener);
+        let address = free_ports(1)[0];
         assert_eq!(check(address, false).expect_err("nothing listens").code, Code::Unavailable);
     }
 }

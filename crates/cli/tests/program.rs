@@ -21,6 +21,7 @@ use futures_util::future::BoxFuture;
 use quorate_engine::admin::{Call, ClusterStatus, Done, Refusal, RefusalKind};
 use quorate_server::Secret;
 use quorate_server::admin::{self, AdminBackend, AdminOptions, Limits, router, run};
+use quorate_testkit::process::free_ports;
 use quorate_testkit::{Outcome, Running, wait_until};
 use quorate_tls::{ClientCertificates, Protocols, Server, ServerOptions};
 use serde_json::{Value, json};
@@ -229,7 +230,7 @@ fn status_is_printed_and_sets_the_exit_status() {
 #[test]
 fn unreachable_node_is_skipped() {
     let served = serve(Fake::default());
-    let gone = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound");
+    let gone = free_ports(1)[0];
     let both = served.cluster.replace("--url ", &format!("--url http://{gone},"));
     assert_eq!(run_quorate(&format!("{both} status")).code, 0);
     run_quorate(&format!("cluster status --url http://{gone}"))
@@ -373,9 +374,7 @@ fn watch_runs_until_killed() {
 
 #[test]
 fn bench_fails_without_a_server() {
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = closed.local_addr().expect("its address");
-    drop(closed);
+    let address = free_ports(1)[0];
     let ran_out = run_quorate(&format!("bench {address} -n 10 --timeout 1s"));
     assert_eq!((ran_out.code, ran_out.out.as_str()), (4, ""));
     assert!(ran_out.err.contains(&format!("cannot run the benchmark against {address}")), "{}", ran_out.err);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate::{Components, Connection, Membership, Node, NodeBuilder};
+use quorate_testkit::process::free_ports;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -35,7 +36,7 @@ fn process_settings() -> (Rlimit, Vec<String>, bool) {
 
 /// Starts a server with every kind of port, and an archive.
 async fn serve(dir: &Path) -> Node {
-    let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let peer = free_ports(1)[0];
     let ports =
         ["resp", "admin", "probe", "sentinel"].map(|port| format!("{port}-bind = '127.0.0.1:0'\n")).concat();
     let (data, archive) = (dir.join("server"), dir.join("archive"));
@@ -105,8 +106,7 @@ async fn a_hundred_starts_and_stops_leave_no_thread_descriptor_or_data() {
         futures_util::future::join_all(lanes).await.into_iter().flatten().collect();
 
     // Members of a cluster also have connections.
-    let sockets = [(); 3].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    let addresses = sockets.map(|socket| socket.local_addr().unwrap().to_string());
+    let addresses: Vec<String> = free_ports(3).iter().map(ToString::to_string).collect();
     let mut nodes = Vec::new();
     for (number, address) in (1..).zip(&addresses) {
         let membership = Membership::Static { number, peers: (1..).zip(addresses.clone()).collect() };

@@ -1,14 +1,14 @@
 //! The tools against servers that run inside an application, whose only thread is blocked meanwhile.
 
-use std::net::TcpListener;
 use std::path::Path;
 
 use ::quorate::Server;
+use quorate_testkit::process::free_ports;
 
 use crate::run_quorate;
 
 async fn start(dir: &Path, join: Option<&Server>) -> Server {
-    let peer = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let peer = free_ports(1)[0];
     let cluster = match join {
         Some(first) => format!("join = '{}'", first.node().peer_addr()),
         None => format!("node = 1\npeers = '1={peer}'"),

@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 
+use quorate_testkit::process::free_ports;
 use quorate_testkit::{Authority, Valid, fixed_server};
 
 use crate::{Fake, run_quorate, serve_with};
@@ -46,7 +47,7 @@ fn a_wrong_port_or_scheme_is_named() {
     let (tls, _) = fixed_server(b"\x15\x03\x03\x00\x02\x02\x32");
     let (web, _) = fixed_server(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
     let (silent, _) = fixed_server(b"");
-    let closed = TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound");
+    let closed = free_ports(1)[0];
     let mut cases = Vec::new();
     for command in ["cluster status", "cluster drain 1", "health", &format!("backup {}", at("backup"))] {
         let with_url = |url: String| format!("{command} --cacert {ca} --url {url}");

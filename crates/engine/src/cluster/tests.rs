@@ -1,18 +1,17 @@
 //! Starts whole nodes on simulated disks, for the unit tests of all layers.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::sync::Arc;
 
 use quorate_storage::disk::sim::SimDisk;
+use quorate_testkit::process::free_ports;
 
 use crate::clock::WallClock;
 use crate::{Membership, Node, NodeConfig, NodeOptions};
 
 /// Returns a free loopback address for each of the nodes 1 to `count`.
 pub(crate) fn free_addresses(count: u32) -> BTreeMap<u32, String> {
-    let held: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-    (1..).zip(held.iter().map(|socket| socket.local_addr().expect("bound").to_string())).collect()
+    (1..).zip(free_ports(count as usize).iter().map(ToString::to_string)).collect()
 }
 
 fn config(membership: Membership, address: &str) -> NodeConfig {

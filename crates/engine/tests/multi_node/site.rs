@@ -1,12 +1,12 @@
 //! Addresses and data directories for a cluster of three nodes.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_engine::{Membership, Node, NodeConfig, NodeOptions};
 use quorate_storage::disk::sim::SimDisk;
+use quorate_testkit::process::free_ports;
 
 pub(crate) struct Site {
     dir: PathBuf,
@@ -19,9 +19,7 @@ impl Site {
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         // Remove what an earlier run has left.
         let _ = std::fs::remove_dir_all(&dir);
-        let held: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-        let addresses = held.iter().map(|socket| socket.local_addr().expect("bound").to_string());
-        Site { dir, peers: (1..).zip(addresses).collect() }
+        Site { dir, peers: (1..).zip(free_ports(3).iter().map(ToString::to_string)).collect() }
     }
 
     /// The options of one node, small enough for a test.

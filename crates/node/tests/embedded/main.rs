@@ -18,7 +18,6 @@ mod subscriptions;
 mod testing;
 mod typed;
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::path::Path;
@@ -31,11 +30,9 @@ fn single_node(name: &str) -> NodeOptions {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     // Remove what an earlier run has left.
     let _ = std::fs::remove_dir_all(&dir);
-    let address =
-        TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a free port");
-    let peers = BTreeMap::from([(1, address.to_string())]);
-    let membership = Membership::Static { number: 1, peers };
-    NodeOptions::new(dir.join("node"), membership, address.to_string())
+    let peers = site::free_peers(1);
+    let address = peers[&1].clone();
+    NodeOptions::new(dir.join("node"), Membership::Static { number: 1, peers }, address)
 }
 
 /// Starts a node, and waits until it serves.

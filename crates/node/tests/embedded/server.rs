@@ -1,7 +1,7 @@
 //! The whole server in the process. `crates/cli/tests/program/embedded.rs` runs the command-line tools against it.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::task::Poll;
@@ -10,6 +10,7 @@ use futures_util::FutureExt;
 use quorate::{Phase, Server, serve};
 use quorate_server::Hooks;
 use quorate_server::settings::Loaded;
+use quorate_testkit::process::free_ports;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -19,7 +20,7 @@ use crate::cancellation::poll_up_to;
 use crate::site::{completes, exchange, read_to_end, run, until};
 
 fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    free_ports(1)[0]
 }
 
 /// Returns the settings of node 1, without its peers.

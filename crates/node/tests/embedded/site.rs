@@ -1,11 +1,11 @@
 //! Clusters in one process, and wait conditions.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate::{Client, Components, Membership, Node, NodeBuilder, NodeOptions, Value};
+use quorate_testkit::process::free_ports;
 use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
 use tempfile::TempDir;
@@ -26,9 +26,7 @@ impl Site {
     }
 
     pub(crate) async fn start(count: u32, configure: impl Fn(NodeOptions) -> NodeBuilder) -> Site {
-        let sockets: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let addresses = sockets.into_iter().map(|socket| socket.local_addr().unwrap().to_string());
-        let peers: BTreeMap<u32, String> = (1..).zip(addresses).collect();
+        let peers = free_peers(count as usize);
         let (dir, mut nodes) = (TempDir::new().unwrap(), Vec::new());
         for (number, address) in &peers {
             let membership = Membership::Static { number: *number, peers: peers.clone() };
@@ -48,6 +46,11 @@ impl Site {
     pub(crate) async fn stop(&self) {
         join_all(self.nodes.iter().map(Node::stop)).await;
     }
+}
+
+/// Returns a free address for each of the nodes 1 to `count`.
+pub(crate) fn free_peers(count: usize) -> BTreeMap<u32, String> {
+    (1..).zip(free_ports(count).iter().map(ToString::to_string)).collect()
 }
 
 /// Runs a command that must succeed. Spaces separate its arguments.

@@ -1,8 +1,6 @@
 //! `Node::open`, and the peer port of an embedded node.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
 
 use quorate::{Components, Membership, Node, NodeBuilder, NodeOptions, Phase};
@@ -11,7 +9,7 @@ use tempfile::TempDir;
 use tracing::instrument::WithSubscriber;
 
 use crate::single_node;
-use crate::site::{Site, completes, until};
+use crate::site::{Site, completes, free_peers, until};
 
 fn with_wildcard_bind(options: NodeOptions) -> NodeBuilder {
     NodeBuilder::new(options.data_dir, options.membership, options.peer_bind.replace("127.0.0.1", "0.0.0.0"))
@@ -46,9 +44,7 @@ async fn an_opened_directory_keeps_its_data_and_can_grow_into_a_cluster() {
 
 /// Starts a directory as node 1 of three, and two new nodes.
 async fn list_two_more_peers(first: &Path) -> Site {
-    let sockets = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let peers: BTreeMap<u32, String> =
-        (1..).zip(sockets.map(|socket| socket.local_addr().unwrap().to_string())).collect();
+    let peers = free_peers(3);
     let (dir, mut nodes) = (TempDir::new().unwrap(), Vec::new());
     for (&number, address) in &peers {
         let data_dir = if number == 1 { first.into() } else { dir.path().join(number.to_string()) };
