@@ -67,7 +67,8 @@ fn every_acknowledged_write_survives_the_death_of_all_nodes_at_once() {
 /// Clients see no error and no stale data, even while a deposed leader still believes that it leads.
 #[test]
 fn a_paused_leader_is_replaced_and_serves_no_stale_read_afterwards() {
-    let cluster = start_cluster(3, &[]);
+    // The pause lasts for a number of writes, and a node that has stalled for `hold-max` drops the write that it finds.
+    let cluster = start_cluster(3, &["--hold-max", "5m"]);
     let leader = cluster.leader();
     let others = other_nodes(leader);
     // Connect before the pause, so that the node finds the requests in its sockets when it resumes.

@@ -110,12 +110,20 @@ fn difference(script: &str, actual: &str, passed: Duration) -> Option<String> {
 
 /// Returns whether a reply in seconds differs from the script's by no more than `passed` explains.
 fn differs_by_time(request: &str, expected: &str, got: &str, passed: Duration) -> bool {
+    fn elements(reply: &str) -> Option<Vec<&str>> {
+        Some(reply.strip_prefix('[')?.strip_suffix(']')?.split(", ").collect())
+    }
+    if let (Some(expected), Some(got)) = (elements(expected), elements(got)) {
+        let is_explained =
+            |(one, other): (&&str, &&str)| one == other || differs_by_time(request, one, other, passed);
+        return expected.len() == got.len() && expected.iter().zip(&got).all(is_explained);
+    }
     let seconds = |reply: &str| reply.strip_prefix("(integer) ")?.parse::<u64>().ok();
     let (Some(expected), Some(got)) = (seconds(expected), seconds(got)) else { return false };
     // Both are rounded, which may add a second.
     let most = passed.as_secs() + 1;
     match request.split(' ').nth(1) {
-        Some("TTL") => (expected.saturating_sub(most)..=expected).contains(&got),
+        Some("TTL" | "HTTL") => (expected.saturating_sub(most)..=expected).contains(&got),
         Some("OBJECT") if request.contains("IDLETIME") => (expected..=expected + most).contains(&got),
         _ => false,
     }
@@ -129,6 +137,10 @@ fn only_time_replies_may_differ_by_elapsed_time() {
     assert!(!differs("(integer) 50", "(integer) 47") && !differs("(integer) 50", "(integer) 51"));
     assert!(!differs("(integer) 50", "(integer) -1") && !differs("(integer) -1", "(integer) -2"));
     assert!(differs_by_time("> OBJECT IDLETIME s", "(integer) 0", "(integer) 2", passed));
+    let fields = |got| differs_by_time(">+ HTTL h FIELDS 2 a b", "[(integer) 50, (integer) -1]", got, passed);
+    assert!(fields("[(integer) 48, (integer) -1]"));
+    assert!(!fields("[(integer) 47, (integer) -1]") && !fields("[(integer) 48, (integer) -2]"));
+    assert!(!fields("[(integer) 48]"));
     assert!(!differs_by_time("> LLEN s", "(integer) 2", "(integer) 1", passed));
 }
 

@@ -4,6 +4,8 @@ mod clients;
 mod extremes;
 mod pauses;
 
+use std::time::Duration;
+
 use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, wait_until};
 
@@ -190,6 +192,8 @@ fn script_memory_counts_towards_the_ceiling() {
 
 #[test]
 fn commands_add_up_in_a_transaction() {
+    // On a busy machine, a debug build takes ten seconds for each `BITOP`.
+    const EXEC_TIMEOUT: Duration = Duration::from_secs(180);
     let cluster = capped(3);
     // Queued first: at the ceiling, a debug build also reports memory pressure, under which no command is queued.
     let mut reader = cluster.client(0);
@@ -200,7 +204,8 @@ fn commands_add_up_in_a_transaction() {
         let reply = after_pressure(|| {
             call_line(&mut client, "MULTI");
             let queued: Vec<Value> = lines.iter().map(|line| call_line(&mut client, line)).collect();
-            let reply = call_line(&mut client, "EXEC");
+            client.send(&[&["EXEC"]]).expect("the node reads");
+            let reply = client.receive_within(EXEC_TIMEOUT).expect("a connection").expect("the node replies");
             queued.into_iter().find(|reply| reply.as_error().is_some()).unwrap_or(reply)
         });
         let Value::Array(replies) = reply else { panic!("the transaction did not run: {reply:?}") };
