@@ -72,6 +72,8 @@ struct Progress {
     held: Option<Position>,
     /// The entry after the last one that this leader has uploaded or found.
     next: Option<u64>,
+    /// The first entry of an upload during which a mount has replaced the directory. Its segment may follow a hole.
+    misplaced: Option<u64>,
     timeline: Option<Timeline>,
     /// The uploads since the running listing began.
     unlisted: Option<Vec<Upload>>,
@@ -162,10 +164,23 @@ impl Leader<'_> {
                 deadline = Instant::now() + HELPER_TIMEOUT;
             }
         };
+        let next = self.hole_before_misplaced().await?.unwrap_or(next);
         self.archiver.state.lock().helper = None;
         self.set_next(next);
         self.list_if_needed();
         Ok(next)
+    }
+
+    /// Returns the start of a hole before a misplaced segment, if this node can fill it. Otherwise the next listing
+    /// finds the hole, and requires a snapshot.
+    async fn hole_before_misplaced(&self) -> Result<Option<u64>, Error> {
+        let Some(misplaced) = self.progress.lock().misplaced else { return Ok(None) };
+        let timeline = self.archiver.archive.timeline(self.id()).await?;
+        let earlier = timeline.segments().iter().filter(|segment| segment.first.index < misplaced);
+        let retained = self.archiver.node.retained()?.entries.start..misplaced;
+        let hole = earlier.map(|segment| segment.last.index + 1).max().filter(|next| retained.contains(next));
+        self.progress.lock().misplaced = hole.and(Some(misplaced));
+        Ok(hole)
     }
 
     fn list_if_needed(&self) {
@@ -303,8 +318,14 @@ impl Leader<'_> {
             let end = node.retained()?.entries.end;
             loop {
                 self.check_continuity(previous).await?;
-                let uploaded = self.archiver.upload_segment(self.id(), &mut cursor, end).await?;
-                let Some((segment, bytes)) = uploaded else { break };
+                let first = cursor.next;
+                let uploaded = self.archiver.upload_segment(self.id(), &mut cursor, end).await;
+                if first < end {
+                    // The mount may have appeared during the upload, or have failed it.
+                    let continuity = self.check_continuity(previous).await;
+                    continuity.inspect_err(|_| self.progress.lock().misplaced = Some(first))?;
+                }
+                let Some((segment, bytes)) = uploaded? else { break };
                 previous = Some(segment);
                 self.archiver.state.lock().status.advance(segment.last);
                 self.progress.lock().schedule.add_log(bytes);

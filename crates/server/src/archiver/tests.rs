@@ -1,5 +1,7 @@
 //! The archiver of a real node, with a bug that makes one of its activities panic.
 
+use std::path::PathBuf;
+
 use tempfile::TempDir;
 
 use super::*;
@@ -7,13 +9,21 @@ use crate::{doctor, test_node};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The activity that panics, if any.
 #[derive(Default)]
-pub(super) struct Bug(Mutex<Option<Activity>>);
+pub(super) struct Bug {
+    /// The activity that panics.
+    activity: Mutex<Option<Activity>>,
+    /// A directory whose last file disappears during the next upload of the log, as under the mount of an older copy.
+    replaced: Mutex<Option<PathBuf>>,
+}
 
 impl Bug {
     pub(super) fn reach(&self, activity: Activity) {
-        assert_ne!(*self.0.lock(), Some(activity), "a bug for the test");
+        assert_ne!(*self.activity.lock(), Some(activity), "a bug for the test");
+        if let Some(directory) = self.replaced.lock().take_if(|_| activity == Activity::Log) {
+            let files = std::fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
+            std::fs::remove_file(files.max().unwrap()).unwrap();
+        }
     }
 }
 
@@ -21,7 +31,7 @@ struct Fixture {
     node: Node,
     archiver: Arc<Archiver>,
     thread: ArchiverTask,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Fixture {
@@ -44,13 +54,13 @@ impl Fixture {
             Some(&archiver),
             crate::unusable_files::UnusableFiles::default(),
         );
-        let fixture = Fixture { node, archiver, thread, _dir: dir };
+        let fixture = Fixture { node, archiver, thread, dir };
         fixture.wait_archived(fixture.write().await).await;
         fixture
     }
 
     fn set_bug(&self, activity: Option<Activity>) {
-        *self.archiver.bug.0.lock() = activity;
+        *self.archiver.bug.activity.lock() = activity;
     }
 
     /// Returns the index of a new entry.
@@ -130,6 +140,31 @@ async fn a_running_leader_notices_entries_beyond_its_log() {
     fixture.wait("the branch is kept", |status| status.rolled_back.len() == 1).await;
     fixture.wait_archived(fixture.write().await).await;
     assert_eq!(fixture.archiver.status().cluster, Some(cluster.branch(1).to_string()));
+    fixture.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mount_that_appears_during_an_upload_gets_the_entries_that_it_lacks() {
+    let fixture = Fixture::start().await;
+    let cluster = ClusterId::from(fixture.node.retained().unwrap().cluster);
+    fixture.wait_archived(fixture.write().await).await;
+    *fixture.archiver.bug.replaced.lock() = Some(fixture.dir.path().join(format!("archive/{cluster}/log")));
+    let index = fixture.write().await;
+    fixture.wait_archived(index).await;
+    let is_whole = async || {
+        let timeline = fixture.archiver.archive.timeline(cluster).await.unwrap();
+        let mut segments = timeline.segments().iter();
+        let end = segments.try_fold(0, |next, segment| {
+            (segment.first.index <= next).then_some(next.max(segment.last.index + 1))
+        });
+        end > Some(index)
+    };
+    let filled = async {
+        while !is_whole().await {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(WAIT_TIMEOUT, filled).await.expect("the log has no hole");
     fixture.stop().await;
 }
 
