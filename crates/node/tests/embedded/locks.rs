@@ -154,6 +154,23 @@ async fn in_an_outage_the_waiters_fail_together_but_not_for_an_attempt_from_befo
 }
 
 #[tokio::test]
+async fn the_failure_of_the_first_waiter_leaves_the_next_an_attempt_of_its_own() {
+    let hold_max = Duration::from_secs(5);
+    let site = Site::start(3, |options| NodeBuilder::from(options).hold_max(hold_max)).await;
+    let client = site.client();
+    let _held = client.lock("job", SHORT_TTL).await.unwrap();
+    let fail = async || client.lock("job", LONG_TTL).await.map(drop).map_err(|_| Instant::now()).unwrap_err();
+    let outage = async {
+        let waiting = async || run(&client, "PUBSUB CHANNELS").await.as_array().unwrap().len();
+        until(async || waiting().await == 1).await;
+        join_all(site.nodes[1..].iter().map(Node::kill)).await;
+    };
+    let (first, second, ()) = completes(async { tokio::join!(fail(), fail(), outage) }).await;
+    assert!(first.max(second) - first.min(second) > hold_max / 10, "they have failed together");
+    site.nodes[0].kill().await;
+}
+
+#[tokio::test]
 async fn a_ttl_out_of_range_is_an_error() {
     let site = Site::single().await;
     for ttl in [Duration::ZERO, Duration::MAX] {

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorate::CallErrorKind::{Conversion, HasWritten, Rejected, Retry, Stopped};
+use quorate::CallErrorKind::{Conversion, HasWritten, Rejected, Retry, Stopped, UnknownOutcome};
 use quorate::{CallError, CallErrorKind, Json, NodeBuilder, Value};
 use serde::{Deserialize, Serialize};
 
@@ -129,6 +130,27 @@ async fn an_optimistic_attempt_without_a_conflict_is_not_repeated() {
         Ok(committed.and_then(|(job, _)| job))
     });
     assert_eq!((kind(completes(popped).await), client.call(("GET", "polls")).await), (HasWritten, Ok(1)));
+
+    let abandoned = client.optimistic(&["jobs"], async |watch| {
+        run(&client, "CLIENT PAUSE 60000 WRITE").await;
+        assert!(watch.atomic::<()>([("INCR", "polls")]).now_or_never().is_none());
+        run(&client, "CLIENT UNPAUSE").await;
+        Ok(None)
+    });
+    assert_eq!(kind(completes(abandoned).await), UnknownOutcome);
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn commands_that_have_run_without_their_multi_are_not_reported_as_rejected() {
+    let site = Site::single().await;
+    let client = site.client();
+    run(&client, "ACL SETUSER plain on nopass ~counter +@all -multi").await;
+    run(&client, "AUTH plain any").await;
+    assert_eq!(kind(client.atomic([("INCR", "forbidden")]).await), Rejected);
+    assert_eq!(kind(client.atomic([("INCR", "counter")]).await), HasWritten);
+    assert!(!client.transaction([["INCR", "counter"]]).await.unwrap_err().had_no_effect());
+    assert_eq!(client.call(("GET", "counter")).await, Ok(2));
     site.stop().await;
 }
 

@@ -107,9 +107,9 @@ impl Client {
     /// others for at most `ttl`.
     ///
     /// # Errors
-    /// `ttl` is not from 100 ms to 24 hours, or is less than twice the latency of writes; or the cluster rejects writes. A
-    /// failed attempt also fails the node's clients that were already waiting when it began, so an outage fails each within
-    /// twice `hold-max`. A retry is safe after any error. The error converts to a [`CallError`], with `?` or `into`.
+    /// `ttl` is not from 100 ms to 24 hours, or is less than twice the latency of writes; or the cluster rejects writes. In
+    /// an outage, the node's waiters fail within twice `hold-max` after the holder's TTL has ended. A retry is safe after any
+    /// error. The error converts to a [`CallError`], with `?` or `into`.
     pub async fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Lock, ClientError> {
         let lock = self.acquire(name.as_ref(), ttl, true).await?;
         Ok(lock.expect("a contender waits while the lock is held"))
@@ -130,10 +130,8 @@ impl Client {
         let node = &self.connection.node.inner;
         let cancelled = CancellationToken::new();
         let _cancel_on_drop = cancelled.drop_guard_ref();
-        let mut late_attempts = 0;
+        let (mut late_attempts, mut joins_queue) = (0, waits);
         while late_attempts < LATE_ATTEMPTS_MAX {
-            // A late attempt has left the lock with this caller, so the other waiters could not get past it.
-            let joins_queue = waits && late_attempts == 0;
             // On the node's runtime, so that a future that is not polled holds up no other waiter. The task keeps the claim,
             // so that the release of a cancelled call cannot overtake its attempt.
             let (contender, cancelled) = (claim.clone(), cancelled.clone());
@@ -151,8 +149,9 @@ impl Client {
                     node.tasks.spawn_detached(lost.run_until_cancelled_owned(held.clone().keep_renewed()));
                     return Ok(Some(Lock { token, held }));
                 }
-                Attempt::Acquired { .. } => late_attempts += 1,
-                Attempt::Held { .. } if waits => late_attempts = 0,
+                // A late attempt has left the lock with this caller, so the other waiters could not get past it.
+                Attempt::Acquired { .. } => (late_attempts, joins_queue) = (late_attempts + 1, false),
+                Attempt::Held { .. } if waits => joins_queue = true,
                 Attempt::Held { .. } => return Ok(None),
             }
         }

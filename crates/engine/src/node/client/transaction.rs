@@ -3,8 +3,9 @@
 //! Dropping a [`Watch`] leaves no watched key behind.
 
 use std::marker::PhantomData;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_resp::{Request, Value};
 
 use super::connection::{Connection, Turn};
@@ -22,17 +23,32 @@ pub struct Watch<'a> {
     turn: Turn,
     /// The id of the session that watches the keys. An unknown outcome replaces the session.
     session_id: u64,
-    /// Set after `EXEC`, which unwatches the keys.
-    pub(super) outcome: Arc<OnceLock<Outcome>>,
+    pub(super) outcome: Arc<Mutex<Outcome>>,
     client: PhantomData<&'a Client>,
 }
 
-/// What `EXEC` has done.
-#[derive(Debug, Clone, Copy)]
+/// What the transaction has done.
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) enum Outcome {
-    Committed,
+    #[default]
+    NotSent,
+    Unknown,
+    Executed,
     Conflict,
     Rejected,
+}
+
+impl Outcome {
+    fn of(replies: &[Value]) -> Outcome {
+        let has_run = |reply: &Value| reply.as_error().is_none() && reply.as_str() != Some("QUEUED");
+        match replies {
+            [.., Value::Array(_)] => Outcome::Executed,
+            // After a rejected `MULTI`, the commands run one by one.
+            [Value::Error(_), commands @ .., _] if commands.iter().any(has_run) => Outcome::Executed,
+            [.., Value::Error(_)] => Outcome::Rejected,
+            _ => Outcome::Conflict,
+        }
+    }
 }
 
 impl std::fmt::Debug for Watch<'_> {
@@ -104,12 +120,9 @@ impl Watch<'_> {
 
     /// Runs requests that end with `EXEC`.
     pub(super) async fn finish(mut self, requests: Vec<Request>) -> Result<Vec<Value>, ClientError> {
+        *self.outcome.lock() = Outcome::Unknown;
         let replies = self.round_trip(requests).await?;
-        self.outcome.get_or_init(|| match replies.last() {
-            Some(Value::Array(_)) => Outcome::Committed,
-            Some(Value::Error(_)) => Outcome::Rejected,
-            _ => Outcome::Conflict,
-        });
+        *self.outcome.lock() = Outcome::of(&replies);
         Ok(replies)
     }
 
@@ -123,7 +136,8 @@ impl Watch<'_> {
 
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
-        if self.outcome.get().is_none() {
+        // Otherwise `EXEC` has unwatched the keys.
+        if matches!(*self.outcome.lock(), Outcome::NotSent | Outcome::Unknown) {
             let session = self.turn.session();
             session.leave();
             session.reopen();
@@ -141,9 +155,10 @@ fn transaction_requests(commands: impl IntoIterator<Item: IntoIterator<Item: AsR
 pub(super) fn transaction_result(mut replies: Vec<Value>) -> Result<Option<Vec<Value>>, ClientError> {
     // Report the first error: that of EXEC only says that an earlier command failed.
     let first_error = replies.iter().find_map(Value::as_error).map(ClientError::reply);
+    let is_executed = matches!(Outcome::of(&replies), Outcome::Executed);
     match (first_error, replies.pop()) {
-        // The error of a nested `MULTI` does not abort the transaction.
-        (Some(error), Some(Value::Array(_))) => Err(ClientError::Reply(format!("{error}{PARTIAL_EFFECT}"))),
+        // The error of a `MULTI`, nested or not, stops no command.
+        (Some(error), _) if is_executed => Err(ClientError::Reply(format!("{error}{PARTIAL_EFFECT}"))),
         (Some(error), _) => Err(error),
         (None, Some(Value::Array(replies))) => Ok(Some(replies)),
         (None, _) => Ok(None),

@@ -19,6 +19,7 @@ use super::{Client, ClientError, Watch, to_request};
 const NO_CONFLICT: &str =
     "the attempt has returned `None` without a transaction; to finish without a write, return `Some`";
 const COMMITTED: &str = "the attempt has returned `None` although its transaction has committed; return `None` only after a conflict";
+const UNKNOWN: &str = "the attempt has returned `None` although its transaction may commit; return `None` only after a conflict";
 
 /// A value that is stored as JSON. It is one argument, and converts from a string reply.
 ///
@@ -107,7 +108,8 @@ impl Client {
     ///
     /// # Errors
     /// The first error of an attempt, or of its `WATCH`. An attempt that returns `None` without a transaction is
-    /// [`CallErrorKind::Rejected`], and one that does so after a commit is [`CallErrorKind::HasWritten`].
+    /// [`CallErrorKind::Rejected`]. After a commit it is [`CallErrorKind::HasWritten`], and after a transaction without a reply
+    /// [`CallErrorKind::UnknownOutcome`].
     pub async fn optimistic<T, E, F>(
         &self,
         keys: &[impl AsRef<[u8]>],
@@ -124,11 +126,14 @@ impl Client {
             let watch =
                 Watch::start(&connection, keys).await.map_err(|error| CallError::of("WATCH", error))?;
             let outcome = watch.outcome.clone();
-            let (kind, message) = match (attempt(watch).await?, outcome.get()) {
-                (Some(result), _) => return Ok(result),
-                (None, Some(Outcome::Conflict)) => continue,
-                (None, Some(Outcome::Committed)) => (CallErrorKind::HasWritten, COMMITTED),
-                (None, Some(Outcome::Rejected) | None) => (CallErrorKind::Rejected, NO_CONFLICT),
+            if let Some(result) = attempt(watch).await? {
+                return Ok(result);
+            }
+            let (kind, message) = match *outcome.lock() {
+                Outcome::Conflict => continue,
+                Outcome::Executed => (CallErrorKind::HasWritten, COMMITTED),
+                Outcome::Unknown => (CallErrorKind::UnknownOutcome, UNKNOWN),
+                Outcome::Rejected | Outcome::NotSent => (CallErrorKind::Rejected, NO_CONFLICT),
             };
             return Err(CallError::new(kind, message.into()).into());
         }

@@ -20,8 +20,8 @@ type Queue = tokio::sync::Mutex<Head>;
 struct Head {
     /// The subscription to the lock's releases, once somebody has had to wait.
     releases: Option<Subscription>,
-    /// When the last failed attempt began, and its error.
-    failure: Option<(Instant, ClientError)>,
+    /// When a first waiter last failed.
+    failed: Option<Instant>,
 }
 
 /// The queues that have a waiter, by the lock's channel.
@@ -46,31 +46,42 @@ impl LockQueues {
     }
 }
 
-/// Waits until the lock is acquired. A cancellation interrupts only the waits, and never an attempt.
+/// The result for a waiter that has left the queue without the lock.
+const LEFT: Attempt = Attempt::Held { remaining: Duration::ZERO };
+
+/// Waits until the lock is acquired, or an earlier waiter fails. A cancellation interrupts only the waits, and never an
+/// attempt.
 pub(super) async fn contend(claim: &Claim, cancelled: &CancellationToken) -> Result<Attempt, ClientError> {
-    let (given_up, joined) = (Ok(Attempt::Held { remaining: Duration::ZERO }), Instant::now());
+    let joined = Instant::now();
     let (queues, channel) = (&claim.node().inner.lock_queues, claim.release_channel());
     let queue = scopeguard::guard(queues.join(&channel), |queue| queues.leave(&channel, queue));
-    let Some(mut head) = cancelled.run_until_cancelled(queue.lock()).await else { return given_up };
-    let Head { releases, failure } = &mut *head;
-    // That attempt stood for this waiter too. Otherwise each would wait for `hold-max` in turn.
-    if let Some((_, error)) = failure.as_ref().filter(|(began, _)| joined < *began) {
-        return Err(error.clone());
+    let Some(mut head) = cancelled.run_until_cancelled(queue.lock()).await else { return Ok(LEFT) };
+    if head.failed.is_some_and(|failed| joined < failed) {
+        // Outside the queue, or each waiter would wait for `hold-max` in turn.
+        drop(head);
+        return claim.acquire().await;
     }
+    let result = contend_as_first(claim, &mut head.releases, cancelled).await;
+    result.inspect_err(|_| head.failed = Some(Instant::now()))
+}
+
+async fn contend_as_first(
+    claim: &Claim,
+    releases: &mut Option<Subscription>,
+    cancelled: &CancellationToken,
+) -> Result<Attempt, ClientError> {
     while !cancelled.is_cancelled() {
         // The next attempt covers all earlier releases.
         while let Some(release) = releases.as_mut().and_then(|releases| releases.recv().now_or_never()) {
             releases.take_if(|_| release.is_err());
         }
-        let began = Instant::now();
-        let mut record = |error: &ClientError| *failure = Some((began, error.clone()));
-        let remaining = match claim.acquire().await.inspect_err(&mut record)? {
+        let remaining = match claim.acquire().await? {
             Attempt::Held { remaining } => remaining,
             acquired @ Attempt::Acquired { .. } => return Ok(acquired),
         };
         let Some(subscription) = releases else {
             // The next attempt finds a release from before the subscription.
-            *releases = Some(claim.client().subscribe(&[&channel]).await.inspect_err(record)?);
+            *releases = Some(claim.client().subscribe(&[claim.release_channel()]).await?);
             continue;
         };
         if let Some(Ok(Err(_))) =
@@ -79,5 +90,5 @@ pub(super) async fn contend(claim: &Claim, cancelled: &CancellationToken) -> Res
             *releases = None;
         }
     }
-    given_up
+    Ok(LEFT)
 }
