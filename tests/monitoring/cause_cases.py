@@ -29,8 +29,8 @@ class Cause:
     # placeholders.
     fix = None
     placeholders = ()
-    # The start of a command that is not run, because the repair follows the remedy's other option.
-    alternative = None
+    # The starts of the commands that are not run, because the repair follows the remedy's other option.
+    alternatives = ()
 
     def __init__(self, directory):
         self.directory, self.cleanup, self.numbers = directory, contextlib.ExitStack(), itertools.count()

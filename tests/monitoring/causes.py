@@ -51,7 +51,7 @@ def follow_remedy(cause: Cause) -> list[str]:
     for words in remedies.commands(
         cause.reported["remedy"], {"FILE": str(cause.directory / "backup")} | dict(cause.placeholders)
     ):
-        if cause.alternative and " ".join(words).startswith(cause.alternative):
+        if " ".join(words).startswith(cause.alternatives):
             continue
         cause.run_command(words)
         followed.append(" ".join(words))

@@ -29,17 +29,17 @@ class SmallNode(Cause):
 class LostMajority(Cause):
     """Two hosts are lost, and an empty one tries to take the place of node 2."""
 
-    finding, keeps_readiness, fix = "no-quorum", False, "quorate restore"
+    finding, keeps_readiness, fix = "no-quorum", False, "quorate cluster take-over"
 
     def inject(self) -> None:
         call(self.cluster[1].port, "SET", "orders", 7)
-        self.placeholders = (("DATA-DIR", str(self.cluster[1].directory)), ("FILE", str(self.directory / "recovered")))
         for number in (2, 3):
             self.cluster[number].stop(signal.SIGKILL)
             self.move_data_away(number)
         newcomer = self.cluster[2]
         newcomer.start()
-        until("advice to recover", lambda: "quorate recover" in newcomer.log.read_text(), explain=newcomer.last_lines)
+        advice = "run quorate doctor on a survivor"
+        until("advice to recover", lambda: advice in newcomer.log.read_text(), explain=newcomer.last_lines)
 
     def move_data_away(self, number: int) -> None:
         shell(
@@ -49,6 +49,33 @@ class LostMajority(Cause):
 
     def is_named(self, report: dict) -> bool:
         return super().is_named(report) and "replace the node" not in str(report)
+
+    def run_command(self, words: list[str]) -> None:
+        run_quorate(*words[1:], "--yes", "--url", self.cluster[1].url)
+        self.cluster[3].start()
+        self.check_data()
+        learners = [key for key, node in self.cluster[1].api("/v1/cluster")["nodes"].items() if not node["voter"]]
+        run_quorate("cluster", "promote", *learners, "--url", self.cluster[1].url)
+
+    def check_data(self) -> None:
+        self.cluster.wait_until_ready()
+        if call(self.cluster[3].port, "GET", "orders") != b"7":
+            raise Failed("the recovered cluster lacks an acknowledged write")
+
+
+class LostManagedMajority(LostMajority):
+    """The voters follow a file, so the remedy is a restore."""
+
+    fix = "quorate restore"
+
+    def __init__(self, directory: pathlib.Path) -> None:
+        super().__init__(directory)
+        (directory / "voters").write_text("3")
+        self.flags = (f"--voters-file={directory / 'voters'}",)
+
+    def inject(self) -> None:
+        self.placeholders = (("DATA-DIR", str(self.cluster[1].directory)), ("FILE", str(self.directory / "recovered")))
+        super().inject()
 
     def run_command(self, words: list[str]) -> None:
         for node in self.cluster:
@@ -62,9 +89,7 @@ class LostMajority(Cause):
         run_quorate(*words[1:], "--data-dir", survivor.directory, "--node=1", "--peers", self.cluster.peers)
         for node in self.cluster:
             node.start()
-        self.cluster.wait_until_ready()
-        if call(self.cluster[3].port, "GET", "orders") != b"7":
-            raise Failed("the restored cluster lacks an acknowledged write")
+        self.check_data()
 
 
 class DiskFilling(Cause):
@@ -210,8 +235,9 @@ class OutdatedPeers(WrongSecret):
     """The setting of node 2 still lists a host that has left."""
 
     finding, severities, texts = "peers-outdated", ("info",), ("node 2", "lists 4=", "correct `peers`")
-    # These hosts have no systemd. tests/docs/procedures.py runs that command, and checks that the finding ends.
-    alternative = "quorate install"
+    # These hosts have no systemd and no standby nodes. tests/docs/procedures.py runs the first command, and checks that
+    # the finding ends.
+    alternatives = ("quorate install", "quorate init --standby")
 
     def wrong_flags(self) -> list[str]:
         return [f"--peers={self.cluster.peers},4=127.0.0.1:{self.cluster[3].ports.peer + 1}"]
@@ -245,6 +271,7 @@ CAUSES = {
     "disk-filling": DiskFilling,
     "small-node": SmallNode,
     "lost-majority": LostMajority,
+    "lost-managed-majority": LostManagedMajority,
     "cpu-quota": CpuQuota,
     "swapping": Swapping,
     "one-way-link": OneWayLink,
