@@ -53,8 +53,10 @@ fn keys_that_are_read_through_a_follower_stay_at_the_memory_limit() {
     assert!(info(&cluster, follower, "evicted_keys") as usize + keys(leader).len() > n);
 }
 
-fn idle_seconds(cluster: &Cluster, key: &str) -> i64 {
-    cluster.client(0).integer(&["OBJECT", "IDLETIME", key])
+/// Returns the idle time that eviction uses. A script that writes sees only the reads that are logged.
+fn logged_idle_seconds(cluster: &Cluster, key: &str) -> i64 {
+    let script = "redis.call('INCR', 'count') return redis.call(unpack(ARGV))";
+    cluster.client(0).integer(&["EVAL", script, "0", "OBJECT", "IDLETIME", key])
 }
 
 /// Creates a set that has been idle for this long.
@@ -92,9 +94,9 @@ fn every_lookup_is_an_access_unless_it_only_inspects_the_key() {
         assert!(client.call(request).is_ok_and(|reply| reply.as_error().is_none()), "{request:?}");
     }
     for key in used {
-        wait_until(key, || idle_seconds(&cluster, key) < 1000);
+        wait_until(key, || logged_idle_seconds(&cluster, key) < 1000);
     }
-    assert!(inspected.iter().all(|key| idle_seconds(&cluster, key) >= 1000));
+    assert!(inspected.iter().all(|key| logged_idle_seconds(&cluster, key) >= 1000));
 }
 
 #[test]

@@ -197,8 +197,10 @@ fn wrap(way: Way, sent: &Request) -> Vec<Request> {
     }
 }
 
+/// Asks for the access data that eviction uses. Outside a script that writes, idle times count unlogged reads too.
 fn query(key: &[u8], is_lfu: bool) -> Request {
-    request(&[b"OBJECT", if is_lfu { b"FREQ" } else { b"IDLETIME" }, key])
+    let script = b"redis.call('INCR', 'written') return redis.call(unpack(ARGV))";
+    request(&[b"EVAL", script, b"0", b"OBJECT", if is_lfu { b"FREQ" } else { b"IDLETIME" }, key])
 }
 
 fn effect(reply: &Value, is_lfu: bool) -> &'static str {
