@@ -19,6 +19,10 @@ async fn expiry_ms(client: &Client) -> i64 {
     reply.as_array().unwrap()[0].as_integer().unwrap()
 }
 
+async fn last_token(client: &Client) -> Value {
+    run(client, "HGET quorate:locks token").await
+}
+
 /// Waits until a client of the node has sent the script that acquires a lock.
 async fn until_contending(client: &Client) {
     until(async || run(client, "CLIENT LIST").await.as_str().unwrap().contains(" cmd=eval ")).await;
@@ -117,6 +121,48 @@ async fn a_suspended_call_does_not_keep_the_lock() {
     };
     let (resumed, ()) = tokio::join!(completes(suspended), release);
     assert!(resumed.unwrap().token() > token);
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_suspended_call_may_miss_its_turn_again_and_again() {
+    let site = Site::single().await;
+    let client = site.client();
+    let mut holder = client.lock("job", LONG_TTL).await.unwrap();
+    let mut suspended = pin!(client.lock("job", SHORT_TTL / 2));
+    for _ in 0..4 {
+        tokio::select! {
+            biased;
+            result = &mut suspended => panic!("it has stopped waiting: {result:?}"),
+            () = until_subscribers(&client, "quorate:lock:job", 1) => {}
+        }
+        let token = last_token(&client).await;
+        holder.unlock().await.unwrap();
+        until(async || last_token(&client).await != token).await;
+        holder = completes(client.lock("job", LONG_TTL)).await.unwrap();
+        until_subscribers(&client, "quorate:lock:job", 0).await;
+    }
+    holder.unlock().await.unwrap();
+    assert!(!completes(suspended).await.unwrap().is_lost());
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_call_that_is_always_polled_too_late_fails_instead_of_keeping_the_lock() {
+    let site = Site::single().await;
+    let client = site.client();
+    let mut suspended = pin!(client.lock("job", Duration::from_millis(100)));
+    let error = completes(async {
+        loop {
+            let token = last_token(&client).await;
+            if let Some(result) = suspended.as_mut().now_or_never() {
+                break result.unwrap_err();
+            }
+            until(async || last_token(&client).await != token && expiry_ms(&client).await == -2).await;
+        }
+    });
+    let error = error.await.to_string();
+    assert!(error.contains("raise the TTL"), "{error}");
     site.stop().await;
 }
 

@@ -29,7 +29,7 @@ use crate::host::clock::SharedClock;
 
 const TTL_MIN: Duration = Duration::from_millis(100);
 const TTL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-/// How often in a row a lock may be acquired too late to be renewed.
+/// How often a lock may be acquired too late to be renewed. Late polls count only in a row.
 const LATE_ATTEMPTS_MAX: u32 = 3;
 const RETRY_BACKOFF: Duration = Duration::from_millis(25);
 /// How often [`Lock::lost`] reads the clocks, because no timer follows the wall clock.
@@ -130,28 +130,38 @@ impl Client {
         let node = &self.connection.node.inner;
         let cancelled = CancellationToken::new();
         let _cancel_on_drop = cancelled.drop_guard_ref();
-        let (mut late_attempts, mut joins_queue) = (0, waits);
-        while late_attempts < LATE_ATTEMPTS_MAX {
+        let (mut slow_writes, mut late_polls, mut joins_queue) = (0, 0, waits);
+        while slow_writes + late_polls < LATE_ATTEMPTS_MAX {
             // On the node's runtime, so that a future that is not polled holds up no other waiter. The task keeps the claim,
             // so that the release of a cancelled call cannot overtake its attempt.
             let (contender, cancelled) = (claim.clone(), cancelled.clone());
             let attempt = node.tasks.spawn_detached(async move {
-                if joins_queue {
+                let attempt = if joins_queue {
                     queues::contend(&contender, &cancelled).await
                 } else {
                     contender.acquire().await
-                }
+                };
+                (attempt, Instant::now())
             });
-            match attempt.await.map_err(|_| ClientError::Unknown)?? {
+            let (attempt, replied) = attempt.await.map_err(|_| ClientError::Unknown)?;
+            match attempt? {
                 Attempt::Acquired { token, sent } if sent.elapsed(&node.common.clock) < ttl / 2 => {
                     let lost = node.tasks.stop_signal().child_token();
                     let held = Arc::new(Held { claim, renewed: Mutex::new(sent), lost: lost.clone() });
                     node.tasks.spawn_detached(lost.run_until_cancelled_owned(held.clone().keep_renewed()));
                     return Ok(Some(Lock { token, held }));
                 }
-                // A late attempt has left the lock with this caller, so the other waiters could not get past it.
-                Attempt::Acquired { .. } => (late_attempts, joins_queue) = (late_attempts + 1, false),
-                Attempt::Held { .. } if waits => joins_queue = true,
+                Attempt::Acquired { sent, .. } => {
+                    if replied - sent.monotonic < ttl / 2 {
+                        late_polls += 1;
+                    } else {
+                        slow_writes += 1;
+                    }
+                    // The lock is left with this caller, so the other waiters could not get past it.
+                    joins_queue = false;
+                }
+                // Slow writes still count, or waiters could take each other's expired lock without end.
+                Attempt::Held { .. } if waits => (late_polls, joins_queue) = (0, true),
                 Attempt::Held { .. } => return Ok(None),
             }
         }
