@@ -166,6 +166,11 @@ class SlowCommand(Cause):
     MICROS = 700_000
     steps = 1_000_000
 
+    def inject(self) -> None:
+        super().inject()
+        # A fast CPU uses up the default budget in less than MICROS.
+        self.configure("script-max-steps", 10_000_000_000)
+
     def run_script(self):
         """Adjusts the script's length to this machine."""
         self.client("EVAL", SCRIPT, 1, "report:daily", self.steps)
