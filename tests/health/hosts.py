@@ -98,7 +98,7 @@ class Host:
 
 class QuorateHost(Host):
     def launch(self, *flags: object, is_managed: bool) -> None:
-        password = self.servers.directory / "password"
+        password = self.servers.directory / f"password-{self.number}"
         password.touch(0o600)
         password.write_text(PASSWORD)
         ports = {"resp": REDIS, "sentinel": SENTINEL, "peer": PEER, "admin": ADMIN}
