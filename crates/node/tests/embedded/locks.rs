@@ -148,10 +148,32 @@ async fn a_suspended_call_may_miss_its_turn_again_and_again() {
 }
 
 #[tokio::test]
+async fn a_call_that_has_missed_its_turn_competes_instead_of_queueing_for_another() {
+    let site = Site::single().await;
+    let client = site.client();
+    let mut suspended = pin!(client.lock("job", SHORT_TTL / 2));
+    let mut first = pin!(client.lock("job", LONG_TTL));
+    run(&client, "CLIENT PAUSE 600000 WRITE").await;
+    assert!(suspended.as_mut().now_or_never().is_none());
+    run(&client, "CLIENT UNPAUSE").await;
+    until(async || run(&client, "EXISTS quorate:locks").await == Value::Integer(1)).await;
+    let _holder = completes(client.lock("job", LONG_TTL)).await.unwrap();
+    until_subscribers(&client, "quorate:lock:job", 0).await;
+
+    assert!(first.as_mut().now_or_never().is_none());
+    until_subscribers(&client, "quorate:lock:job", 1).await;
+    tokio::select! {
+        result = &mut suspended => panic!("it has stopped waiting: {result:?}"),
+        () = until_subscribers(&client, "quorate:lock:job", 2) => {}
+    }
+    site.stop().await;
+}
+
+#[tokio::test]
 async fn a_call_that_is_always_polled_too_late_fails_instead_of_keeping_the_lock() {
     let site = Site::single().await;
     let client = site.client();
-    let mut suspended = pin!(client.lock("job", Duration::from_millis(100)));
+    let mut suspended = pin!(client.lock("job", SHORT_TTL / 2));
     let error = completes(async {
         loop {
             let token = last_token(&client).await;
@@ -162,7 +184,7 @@ async fn a_call_that_is_always_polled_too_late_fails_instead_of_keeping_the_lock
         }
     });
     let error = error.await.to_string();
-    assert!(error.contains("raise the TTL"), "{error}");
+    assert!(error.contains("the call was not polled"), "{error}");
     site.stop().await;
 }
 

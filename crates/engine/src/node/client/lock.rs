@@ -104,12 +104,12 @@ impl Client {
     /// If the holder's process dies, the lock is free after `ttl`. It survives a failover that is shorter than half of `ttl`.
     ///
     /// Dropping the future releases a lock that was acquired for it. While the future is not polled, it keeps the lock from
-    /// others for at most `ttl`.
+    /// others for at most `ttl`. After it has missed its turn in this way, it competes with the first waiter.
     ///
     /// # Errors
-    /// `ttl` is not from 100 ms to 24 hours, or is less than twice the latency of writes; or the cluster rejects writes. In
-    /// an outage, the node's waiters fail within twice `hold-max` after the holder's TTL has ended. A retry is safe after any
-    /// error. The error converts to a [`CallError`], with `?` or `into`.
+    /// `ttl` is not from 100 ms to 24 hours, or is less than twice the latency of writes or the time between polls of the
+    /// future; or the cluster rejects writes. In an outage, the node's waiters fail within twice `hold-max` after the
+    /// holder's TTL has ended. A retry is safe after any error. The error converts to a [`CallError`], with `?` or `into`.
     pub async fn lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Lock, ClientError> {
         let lock = self.acquire(name.as_ref(), ttl, true).await?;
         Ok(lock.expect("a contender waits while the lock is held"))
@@ -130,16 +130,17 @@ impl Client {
         let node = &self.connection.node.inner;
         let cancelled = CancellationToken::new();
         let _cancel_on_drop = cancelled.drop_guard_ref();
-        let (mut slow_writes, mut late_polls, mut joins_queue) = (0, 0, waits);
+        let (mut slow_writes, mut late_polls, mut contends, mut has_missed_turn) = (0, 0, waits, false);
         while slow_writes + late_polls < LATE_ATTEMPTS_MAX {
             // On the node's runtime, so that a future that is not polled holds up no other waiter. The task keeps the claim,
             // so that the release of a cancelled call cannot overtake its attempt.
             let (contender, cancelled) = (claim.clone(), cancelled.clone());
             let attempt = node.tasks.spawn_detached(async move {
-                let attempt = if joins_queue {
-                    queues::contend(&contender, &cancelled).await
-                } else {
-                    contender.acquire().await
+                let attempt = match (contends, has_missed_turn) {
+                    (false, _) => contender.acquire().await,
+                    (true, false) => queues::contend(&contender, &cancelled).await,
+                    // Its turns in the queue could all come while it is not polled.
+                    (true, true) => queues::contend_as_first(&contender, &mut None, &cancelled).await,
                 };
                 (attempt, Instant::now())
             });
@@ -153,20 +154,24 @@ impl Client {
                 }
                 Attempt::Acquired { sent, .. } => {
                     if replied - sent.monotonic < ttl / 2 {
-                        late_polls += 1;
+                        (late_polls, has_missed_turn) = (late_polls + 1, true);
                     } else {
                         slow_writes += 1;
                     }
                     // The lock is left with this caller, so the other waiters could not get past it.
-                    joins_queue = false;
+                    contends = false;
                 }
                 // Slow writes still count, or waiters could take each other's expired lock without end.
-                Attempt::Held { .. } if waits => (late_polls, joins_queue) = (0, true),
+                Attempt::Held { .. } if waits => (late_polls, contends) = (0, true),
                 Attempt::Held { .. } => return Ok(None),
             }
         }
+        let cause = match late_polls > slow_writes {
+            true => "the call was not polled for",
+            false => "writes take",
+        };
         Err(ClientError::Reply(format!(
-            "ERR cannot keep a lock with a TTL of {ttl:?}: writes take more than half of that; raise the TTL"
+            "ERR cannot keep a lock with a TTL of {ttl:?}: {cause} more than half of that; raise the TTL"
         )))
     }
 }

@@ -65,7 +65,8 @@ pub(super) async fn contend(claim: &Claim, cancelled: &CancellationToken) -> Res
     result.inspect_err(|_| head.failed = Some(Instant::now()))
 }
 
-async fn contend_as_first(
+/// Makes an attempt after each release or expiry, until the lock is acquired.
+pub(super) async fn contend_as_first(
     claim: &Claim,
     releases: &mut Option<Subscription>,
     cancelled: &CancellationToken,
