@@ -164,17 +164,19 @@ fn queues_deliver_each_element_once() {
     check("nobody pushed it", vec![pop(3, "a")], &[(NeverWritten, &[0])]);
     check("twice, and the first reply may have been lost", vec![push(1, "a"), pop(3, "a"), pop(5, "a")], &[]);
 
-    // The first client got another reply on the same connection, so the server knows that the element arrived.
-    let mut twice = history(vec![push(1, "a"), pop(3, "a"), pop(5, "a"), pop(7, "-")]);
-    twice.operations[3].connection = 1;
-    let verdict = check_history(&twice, &Tolerances::default());
-    assert_eq!(verdict.counts.keys().copied().collect::<Vec<_>>(), [HandedOutTwice]);
+    let anomalies = |next_on_the_same_connection| {
+        let mut twice = history(vec![push(1, "a"), pop(3, "a"), pop(5, "a"), next_on_the_same_connection]);
+        twice.operations[3].connection = 1;
+        check_history(&twice, &Tolerances::default()).counts.into_keys().collect::<Vec<_>>()
+    };
+    assert_eq!(anomalies(push(7, "b")), [HandedOutTwice], "the write has confirmed the delivery");
+    assert_eq!(anomalies(pop(7, "-")), [], "a pop that finds nothing is not logged");
 }
 
 #[test]
 fn redelivery_requires_a_possible_node_timeout() {
     let holds = |again, next| {
-        let mut twice = history(vec![push(1, "a"), pop(3, "a"), pop(again, "a"), pop(next, "-")]);
+        let mut twice = history(vec![push(1, "a"), pop(3, "a"), pop(again, "a"), push(next, "b")]);
         twice.operations[3].connection = 1;
         check_history(&twice, &Tolerances::default()).is_valid()
     };
