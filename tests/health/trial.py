@@ -95,9 +95,10 @@ class QuorateTrial(Trial):
         for host in site.hosts:
             priority = f"--leader-priority={int(host.number == scenario.leader)}"
             host.launch(f"--roles={self.roles}", priority, *scenario.flags, is_managed=scenario.is_managed)
+        # As with Redis, the clients start on the scenario's leader. Some would stay on an earlier one.
+        until("the preferred leader", site[scenario.leader].is_leader, 2 * SETTLE_TIMEOUT, retry=UNAVAILABLE)
         self.require("before the fault", self.unhealthy)
         self.start_applications()
-        until("the preferred leader", site[scenario.leader].is_leader, retry=UNAVAILABLE)
         with site.first.client() as self.early_connection, self.watching():
             with contextlib.contextmanager(scenario.fault)(site):
                 remembering = self.check_fault()
