@@ -95,6 +95,8 @@ struct Connection<B: Backend, R, W> {
     input_ended: bool,
     /// Requests are unfinished, because the output had to be written first.
     unfinished: bool,
+    /// The output may report a request that the node could not serve.
+    has_unavailable_error: bool,
     /// Since when the output exceeds the soft limit.
     over_soft_limit: Option<std::time::Instant>,
     /// When something was last read, written or executed.
@@ -141,6 +143,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             requests: VecDeque::new(),
             input_ended: false,
             unfinished: false,
+            has_unavailable_error: false,
             over_soft_limit: None,
             has_just_read: false,
             login_limits: LoginLimits::new(),
@@ -393,6 +396,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
 
     /// Queues the session's replies, and enforces the output limits.
     fn take_output(&mut self) -> Result<(), End> {
+        self.has_unavailable_error &= !self.output.is_empty();
+        self.has_unavailable_error |= self.session.has_unavailable_error();
         for piece in self.session.take_output() {
             self.output.push(piece);
         }

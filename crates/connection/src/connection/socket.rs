@@ -34,8 +34,10 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
 
     /// Drops the replies to a client that has closed, so that the rest of its requests can run. Ends the connection if
     /// that rest exceeds what is read ahead, the replies are large, or they hold a popped element, which must be put back.
+    /// It also ends at the error of an outage, because the rest must not run without the rejected request.
     fn on_failed_write(&mut self) -> Result<(), End> {
-        if self.unfinished || self.output.bytes() >= OUTPUT_BYTES_PAUSE || self.client.has_unwritten() {
+        let has_large_replies = self.unfinished || self.output.bytes() >= OUTPUT_BYTES_PAUSE;
+        if has_large_replies || self.client.has_unwritten() || self.has_unavailable_error {
             return Err(End::Disconnected);
         }
         let bytes_max = READ_AHEAD_BYTES_MAX + self.meter.group_bytes_max();

@@ -292,6 +292,12 @@ impl<B: Backend> Session<B> {
         self.output.bytes()
     }
 
+    /// Whether those replies report a request that the node could not serve. If they are lost, no later request may run.
+    #[doc(hidden)]
+    pub fn has_unavailable_error(&self) -> bool {
+        self.output.has_unavailable_error
+    }
+
     /// Takes the output in order, in as few chunks as possible without copying large ones. Call
     /// [`ConnectedClient::note_written`] once all of it is written; otherwise, popped elements are put back.
     pub fn take_output(&mut self) -> Vec<Bytes> {

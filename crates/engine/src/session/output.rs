@@ -18,6 +18,8 @@ pub(super) struct Output {
     allowance_bytes: usize,
     /// It must be taken before more requests run, whatever its size.
     is_urgent: bool,
+    /// It reports a request that the node could not serve.
+    pub(super) has_unavailable_error: bool,
     mode: ReplyMode,
 }
 
@@ -39,6 +41,7 @@ impl Output {
             chunks: Vec::new(),
             allowance_bytes: OUTPUT_BYTES_PAUSE,
             is_urgent: false,
+            has_unavailable_error: false,
             mode: ReplyMode::On,
         }
     }
@@ -119,7 +122,7 @@ impl Output {
     #[inline]
     pub(super) fn take(&mut self, client: &ConnectedClient, context: &ServerContext) -> Vec<Bytes> {
         self.finish_chunk(client, context);
-        self.is_urgent = false;
+        (self.is_urgent, self.has_unavailable_error) = (false, false);
         std::mem::take(&mut self.chunks)
     }
 

@@ -11,7 +11,7 @@
 //! | lacks a quorum, lags or is busy | run | run, or wait for `hold-max` and close | run, or wait and error |
 //! | was removed | run | run or close | run or error |
 //!
-//! Invariant: an error that `CLIENT REPLY` would suppress closes the connection too.
+//! Invariant: an error that `CLIENT REPLY` would suppress closes the connection too. So does one that cannot be written.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -178,6 +178,7 @@ impl<B: Backend> Session<B> {
             Rejection::Error(error) => self.reject(args, &error, silent),
             Rejection::Unavailable(command, text) => {
                 let must_close = self.would_mislead(command, silent);
+                self.output.has_unavailable_error = true;
                 self.reject(args, &Error::text(text), must_close);
                 if must_close {
                     return Step::Close;
@@ -192,7 +193,10 @@ impl<B: Backend> Session<B> {
     pub(super) fn reply_to_failure(&mut self, command: &Command, is_silent: bool, failed: Failed) -> Flow {
         let (text, must_close) = match failed {
             Failed::Error(error) => (error.to_string(), false),
-            Failed::Unavailable(Failure::Refused(text)) => (text, self.would_mislead(command, is_silent)),
+            Failed::Unavailable(Failure::Refused(text)) => {
+                self.output.has_unavailable_error = true;
+                (text, self.would_mislead(command, is_silent))
+            }
             Failed::Unavailable(Failure::Unknown) => return Flow::Close,
         };
         self.backend.context().count_error(&self.client, command, text.as_bytes());
@@ -219,6 +223,7 @@ impl<B: Backend> Session<B> {
         if self.must_disconnect() {
             return Flow::Close;
         }
+        self.output.has_unavailable_error = true;
         let first_silent =
             fallbacks.iter().position(|fallback| matches!(fallback, FallbackReply::Error(_, true)));
         let mut reported = fallbacks;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
+use quorate_engine::group::Failure;
 use quorate_engine::session::{Backend, ClientOrigin, ConnectedClient, GROUP_REQUESTS_MAX, InMemoryBackend};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream, ReadBuf};
 use tokio_util::sync::CancellationToken;
@@ -160,5 +161,26 @@ async fn the_pipeline_of_a_closed_client_ends_at_a_popped_element_or_a_large_rep
         send(&mut other, "").await;
         send(&mut other, "LLEN jobs\r\nEXISTS last\r\n").await;
         assert_eq!([line(&mut other).await, line(&mut other).await], [":1", ":0"], "{request}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pipeline_of_a_closed_client_ends_at_the_error_of_an_outage() {
+    for (first, is_read) in [("INCR first", false), ("GET first", false), ("INCR first", true)] {
+        let backend = Arc::<InMemoryBackend>::default();
+        let (mut job, mut other) = (connect_with(&backend, Ending::Reset), connect(&backend));
+        backend.fail_next(Failure::Refused("CLUSTERDOWN no leader".into()));
+        let mut pipeline = format!("{}INCR last\r\n", "PING\r\n".repeat(3 * GROUP_REQUESTS_MAX));
+        if is_read {
+            send(&mut job, &format!("{first}\r\n")).await;
+            assert_eq!(line(&mut job).await, "-CLUSTERDOWN no leader");
+        } else {
+            pipeline.insert_str(0, &format!("{first}\r\n"));
+        }
+        job.write_all(pipeline.as_bytes()).await.unwrap();
+        drop(job);
+        send(&mut other, "").await;
+        send(&mut other, "EXISTS last\r\n").await;
+        assert_eq!(line(&mut other).await, if is_read { ":1" } else { ":0" }, "{first}");
     }
 }
