@@ -8,7 +8,7 @@
 #
 # Both base images can be overridden. The runtime base needs `useradd` and a C library at least as new as the
 # one that the binary was built against. BuildKit is not required.
-ARG BUILD_BASE=rust:1.95-slim-bookworm
+ARG BUILD_BASE=rust:1.100-slim-bookworm
 ARG RUNTIME_BASE=debian:bookworm-slim
 
 # Everything except the binary. prebuilt.Dockerfile builds on this stage.

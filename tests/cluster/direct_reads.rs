@@ -53,7 +53,8 @@ fn observe(mode: &str, slowlog_micros: &str) -> (Vec<Value>, Vec<String>, Vec<Va
         let pipeline = Vec::from_iter(line.split(", ").map(|request| Vec::from_iter(request.split(' '))));
         client.send(&Vec::from_iter(pipeline.iter().map(Vec::as_slice))).unwrap();
         for request in pipeline {
-            replies.extend(Some(client.receive().unwrap()).filter(|_| request[0] != "HELLO"));
+            let reply = client.receive().unwrap();
+            replies.extend((request[0] != "HELLO").then_some(reply));
         }
     }
     let info = call(&mut client, &["INFO", "stats", "commandstats", "errorstats"]);

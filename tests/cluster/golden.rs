@@ -180,7 +180,7 @@ pub(crate) fn settings(client: &mut Client) -> Settings {
         panic!("an undisturbed node reports its settings")
     };
     let text = |value: &Value| value.as_str().expect("settings are text").to_owned();
-    all.chunks_exact(2).map(|pair| (text(&pair[0]), text(&pair[1]))).collect()
+    all.as_chunks().0.iter().map(|[name, value]| (text(name), text(value))).collect()
 }
 
 impl Target for NodeTarget {

@@ -162,9 +162,9 @@ fn grown() -> Cluster {
     call_ok(&mut cluster.client(0), &["SET", "key", "old"]);
     want(&cluster, &[0, 1, 2], 3);
     start_nodes(&mut cluster, &[1, 2]);
-    for i in 0..3 {
+    for node in &cluster.nodes {
         wait_until("every node has the new voters", || {
-            cluster.nodes[i].get("/v1/cluster").is_ok_and(|status| {
+            node.get("/v1/cluster").is_ok_and(|status| {
                 status["joint"] == false && ["2", "3"].iter().all(|id| status["nodes"][id]["voter"] == true)
             })
         });

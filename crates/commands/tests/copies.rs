@@ -172,7 +172,7 @@ fn the_functions_of_a_library_share_its_name() {
 fn the_records_of_changed_keys_do_not_grow_with_each_write_to_a_long_key() {
     let _turn = take_turn();
     let script = b"for i = 1, ARGV[1] do redis.call('INCR', KEYS[1 + i % 2]) end";
-    let keys = [b'a', b'b'].map(|byte| vec![byte; MIB]);
+    let keys = b"ab".map(|byte| vec![byte; MIB]);
     // The records of several scripts add up, as in a transaction.
     for (scripts, writes) in [(1, "100"), (25, "4")] {
         let (mut node, before) = (Measured::new(), held_bytes());

@@ -18,10 +18,10 @@ impl Rng {
             u64::from_le_bytes(half)
         });
         let mut state = [0; 32];
-        for bytes in state.chunks_exact_mut(8) {
+        for bytes in state.as_chunks_mut::<8>().0 {
             // The rotation tells the halves apart.
             let word = splitmix64(&mut low).wrapping_add(splitmix64(&mut high).rotate_left(32));
-            bytes.copy_from_slice(&word.to_le_bytes());
+            *bytes = word.to_le_bytes();
         }
         Rng(Xoshiro256PlusPlus::from_seed(state))
     }

@@ -1,10 +1,11 @@
 //! SHA-1, which names scripts. Nothing relies on its collision resistance: a client that can load scripts can run them.
 
+use data_encoding::HEXLOWER;
 use sha1::{Digest, Sha1};
 
 /// Returns the digest of `bytes` as 40 lower-case hexadecimal digits.
 pub fn sha1_hex(bytes: &[u8]) -> String {
-    format!("{:x}", Sha1::digest(bytes))
+    HEXLOWER.encode(&Sha1::digest(bytes))
 }
 
 #[cfg(test)]

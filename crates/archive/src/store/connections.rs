@@ -224,8 +224,10 @@ mod tests {
     /// Sends a request through a proxy that replies with status 200. Returns the head that the proxy has received.
     async fn proxied(url: &str) -> (String, Result<HttpResponse, HttpError>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let proxies =
-            Matcher::builder().all(format!("http://ada:secret@{}", listener.local_addr().unwrap())).build();
+        let proxies = Matcher::builder()
+            .all(format!("http://ada:secret@{}", listener.local_addr().unwrap()))
+            .build_strict()
+            .unwrap();
         let connections = Connections::through(&quorate_tls::Client::without_roots().unwrap(), Some(proxies));
         let proxy = async {
             let (mut stream, mut head) = (BufReader::new(listener.accept().await.unwrap().0), String::new());

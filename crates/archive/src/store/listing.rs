@@ -98,9 +98,7 @@ fn texts(page: &str, names: &[&str]) -> impl Iterator<Item = Range<usize>> {
     std::iter::from_fn(move || {
         loop {
             match reader.read_event().ok()? {
-                Event::Start(tag)
-                    if names.iter().any(|name| name.as_bytes() == tag.local_name().as_ref()) =>
-                {
+                Event::Start(tag) if names.contains(&tag.local_name().as_ref()) => {
                     let start = page.len() - reader.get_ref().len();
                     return Some(start..start + page[start..].find('<')?);
                 }

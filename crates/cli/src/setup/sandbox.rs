@@ -92,7 +92,7 @@ impl Sandbox {
     /// Writes or removes the drop-in, and returns whether it has changed.
     pub(super) fn install(&self) -> Result<bool, Failure> {
         let text = self.lines.iter().fold(HEADER.to_owned(), |text, line| text + line + "\n");
-        let (path, text) = (Path::new(DROP_IN), Some(text).filter(|_| !self.lines.is_empty()));
+        let (path, text) = (Path::new(DROP_IN), (!self.lines.is_empty()).then_some(text));
         if text == self.installed {
             return Ok(false);
         }

@@ -197,7 +197,7 @@ pub(super) fn decode(from: &mut &[u8]) -> Option<Popped> {
             let (expires, key, count) = (take_time(from)?, take_text(from)?, take_len(from)?);
             let mut member = || {
                 let score = f64::from_bits(take_u64(from)?);
-                Some((take_text(from)?, score)).filter(|_| !score.is_nan())
+                (!score.is_nan()).then_some((take_text(from)?, score))
             };
             Popped::Members { key, expires, members: (0..count).map(|_| member()).collect::<Option<_>>()? }
         }

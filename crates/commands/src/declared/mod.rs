@@ -10,6 +10,7 @@ mod settings;
 mod tests;
 mod users;
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use self::settings::DeclaredSettings;
@@ -134,7 +135,7 @@ impl Declaration {
             digest.update((word.len() as u64).to_le_bytes());
             digest.update(word);
         }
-        Declaration { content, fingerprint: format!("{:x}", digest.finalize()) }
+        Declaration { content, fingerprint: HEXLOWER.encode(&digest.finalize()) }
     }
 
     /// The kind of file that this was read from.

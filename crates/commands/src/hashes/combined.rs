@@ -91,7 +91,7 @@ pub(crate) fn hsetex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     let key = &args[1];
     let options = Options::parse(write, args)?;
     let hash = write.hash(key)?;
-    let pairs = || options.pairs.chunks_exact(2).map(|pair| (pair[0], pair[1]));
+    let pairs = || options.pairs.as_chunks().0.iter().map(|&[field, value]| (field, value));
     let has = |field: &[u8]| hash.is_some_and(|hash| hash.contains(field));
     let is_met = options.key_exists.is_none_or(|wanted| hash.is_some() == wanted)
         && options.fields_exist.is_none_or(|wanted| pairs().all(|(field, _)| has(field) == wanted));

@@ -63,7 +63,8 @@ fn set_pairs(write: &mut Write<'_>, args: Args<'_>, name: &'static str) -> Resul
         return Err(Error::WrongArity(name.into()));
     }
     let key = &args[1];
-    let added = write.set_fields(key, false, pairs.chunks_exact(2).map(|pair| (pair[0], pair[1])))?;
+    let added =
+        write.set_fields(key, false, pairs.as_chunks().0.iter().map(|&[field, value]| (field, value)))?;
     write.notify(EventClass::Hash, "hset", key);
     Ok(added)
 }

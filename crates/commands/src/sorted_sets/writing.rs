@@ -132,8 +132,10 @@ fn add(write: &mut Write<'_>, args: Args<'_>, mut options: Options, reply: &mut 
     options.check(args.len() - first)?;
     let members = args
         .from(first)
-        .chunks_exact(2)
-        .map(|pair| Ok((parse_f64(pair[0]).ok_or(Error::NotFloat)?, pair[1])))
+        .as_chunks()
+        .0
+        .iter()
+        .map(|&[score, member]| Ok((parse_f64(score).ok_or(Error::NotFloat)?, member)))
         .collect::<Result<Vec<(f64, &[u8])>, Error>>()?;
     add_scored(write, &args[1], options, &members, reply)
 }

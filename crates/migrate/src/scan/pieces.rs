@@ -332,7 +332,8 @@ impl ValueReader {
                 Piece::elements(&["SADD"], false, found.into_iter().map(|member| vec![member]).collect())
             }
             Scan::Hash => {
-                let pairs: Vec<Vec<Bytes>> = found.chunks_exact(2).map(<[Bytes]>::to_vec).collect();
+                let pairs: Vec<Vec<Bytes>> =
+                    found.as_chunks::<2>().0.iter().map(|pair| pair.to_vec()).collect();
                 if self.details.field_expiries && !pairs.is_empty() {
                     let fields = pairs.iter().map(|pair| pair[0].clone()).collect();
                     self.phase = Phase::FieldExpiries(fields, cursor);
@@ -340,8 +341,8 @@ impl ValueReader {
                 Piece::elements(&["HSET"], false, pairs)
             }
             Scan::SortedSet => {
-                let pair = |pair: &[Bytes]| vec![score(&pair[1]), pair[0].clone()];
-                Piece::elements(&["ZADD"], false, found.chunks_exact(2).map(pair).collect())
+                let pair = |[member, text]: &[Bytes; 2]| vec![score(text), member.clone()];
+                Piece::elements(&["ZADD"], false, found.as_chunks().0.iter().map(pair).collect())
             }
         };
         self.pieces(piece)
@@ -455,6 +456,6 @@ pub(super) fn items(value: &Value) -> &[Value] {
 
 /// Looks up `name` in a flat array of names and values.
 pub(super) fn field(pairs: &Value, name: &str) -> Bytes {
-    let mut pairs = items(pairs).chunks_exact(2);
-    pairs.find(|pair| pair[0].as_str() == Some(name)).map(|pair| bytes_of(&pair[1])).unwrap_or_default()
+    let mut pairs = items(pairs).as_chunks().0.iter();
+    pairs.find(|[key, _]| key.as_str() == Some(name)).map(|[_, value]| bytes_of(value)).unwrap_or_default()
 }

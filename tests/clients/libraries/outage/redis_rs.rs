@@ -23,7 +23,7 @@ pub(crate) fn run(role: &str, key: &str, address: &str) -> RedisResult<()> {
             }
         }
     }
-    for number in 1.. {
+    for number in 1..=u64::MAX {
         report(connections.try_once(|connection| pair(connection, key, number)));
         report(connections.try_once(|connection| conflict(connection, key, number)));
     }
