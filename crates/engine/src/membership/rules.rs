@@ -345,7 +345,8 @@ pub(crate) fn unpromoted(members: &Members) -> BTreeSet<NodeId> {
 pub fn promotion_advice(voters: usize, learners: &[u64]) -> String {
     let ids = Vec::from_iter(learners.iter().map(u64::to_string)).join(" ");
     if (voters + learners.len()).is_multiple_of(2) {
-        "add one more node and promote them together, because the number of voters must stay odd".to_owned()
+        "add or rejoin one more node and promote them together, because the number of voters must stay odd"
+            .to_owned()
     } else {
         format!("run: quorate cluster promote {ids}")
     }
