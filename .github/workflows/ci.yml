@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 360
     # The suites need Debian, and root with the right to mount and to create namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
@@ -28,9 +28,12 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: |
           git config --system --add safe.directory "$PWD"
-          rustup component add clippy rustfmt
+          rustup component add clippy llvm-tools rustfmt
           tests/packages python3
 
       - if: github.event_name != 'schedule'
@@ -56,7 +59,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
@@ -73,7 +76,7 @@ jobs:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
       - run: rustup target add aarch64-apple-darwin

@@ -221,9 +221,7 @@ def latencies_from(*command: object, **variables: str) -> list[float]:
 
 def with_modules(script: str) -> str:
     """Installs BullMQ and ioredis, and returns a copy of the script beside them, where Node looks for modules."""
-    if not (PACKAGES / "node_modules/bullmq").is_dir():
-        modules = ("bullmq@5", "ioredis@5")
-        subprocess.run(["npm", "install", "--prefix", PACKAGES, "--silent", "--no-audit", *modules], check=True)
+    subprocess.run([ROOT / "tests/node-packages", PACKAGES, "bullmq@6", "ioredis@6"], check=True)
     return str(shutil.copy(HERE / script, PACKAGES))
 
 

@@ -60,15 +60,6 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
         return [python, str(HERE / program), *args]
 
     both = ["one", "sentinels"]
-    node_redis_6 = Library(
-        "node-redis 6",
-        npm("redis6"),
-        ["node", str(node / "node_redis.mjs"), "redis6"],
-        ["node", str(node / "outage/node_redis.mjs"), "redis6"],
-        [*both, "cluster"],
-        "as for node-redis; in cluster mode, `useReplicas: true, topologyRefreshOnReconnectionAttemptStrategy: 100`",
-        "Without `useReplicas`, list all nodes in `rootNodes`.",
-    )
     return [
         Library(
             "redis-py",
@@ -107,6 +98,15 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "Leave `failoverDetector` off: it can stop the client from reconnecting.",
         ),
         Library(
+            "ioredis 6",
+            npm("ioredis6"),
+            ["node", str(node / "ioredis.mjs"), "ioredis6"],
+            ["node", str(node / "outage/ioredis.mjs"), "ioredis6"],
+            [*both, "cluster"],
+            "as for ioredis",
+            "",
+        ),
+        Library(
             "iovalkey",
             npm("iovalkey"),
             ["node", str(node / "ioredis.mjs"), "iovalkey"],
@@ -124,7 +124,15 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "`createSentinel` with `replicaPoolSize: 1` to read from replicas",
             "A command in flight fails, and `-LOADING` is not retried. Cluster mode needs version 6.",
         ),
-        *([node_redis_6] if int(said("node", "--version")[1:].split(".")[0]) >= 20 else []),
+        Library(
+            "node-redis 6",
+            npm("redis6"),
+            ["node", str(node / "node_redis.mjs"), "redis6"],
+            ["node", str(node / "outage/node_redis.mjs"), "redis6"],
+            [*both, "cluster"],
+            "as for node-redis; in cluster mode, `useReplicas: true, topologyRefreshOnReconnectionAttemptStrategy: 100`",
+            "Without `useReplicas`, list all nodes in `rootNodes`.",
+        ),
         Library(
             "redis-rb",
             debian("ruby-redis"),
