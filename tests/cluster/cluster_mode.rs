@@ -1,5 +1,6 @@
 //! The Redis Cluster emulation on real nodes. `tests/clients/libraries` has real cluster clients.
 
+use std::assert_matches;
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 
@@ -41,7 +42,7 @@ fn all_nodes_report_the_leader_as_master_and_its_successor_after_a_failure() {
         assert!(info.lines().any(|found| found == line), "{line}: {info}");
     }
     let hello = client.call(&["HELLO"]).expect("a reply");
-    assert!(matches!(&hello, Value::Array(fields) if fields[9].as_str() == Some("cluster")), "{hello:?}");
+    assert_matches!(&hello, Value::Array(fields) if fields[9].as_str() == Some("cluster"));
     for request in [&["READONLY"][..], &["MSET", "a", "1", "b", "2"], &["READWRITE"], &["ASKING"]] {
         assert_eq!(client.text(request).as_deref(), Some("OK"), "{request:?}");
     }

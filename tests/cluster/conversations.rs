@@ -24,6 +24,7 @@
 //! `QUORATE_REDIS=127.0.0.1:6379` replays the scripts against that Redis instead, and flushes it. With
 //! `QUORATE_BLESS=1` as well, its replies are written into the scripts.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
@@ -235,7 +236,7 @@ impl<'a> Conversation<'a> {
             }
             Some(("resp2", name)) => {
                 let reply = self.connection(name).client.call(&["HELLO", "2"]);
-                assert!(matches!(reply, Ok(Value::Array(_))), "{reply:?}");
+                assert_matches!(reply, Ok(Value::Array(_)));
             }
             _ => return None,
         }

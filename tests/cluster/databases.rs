@@ -1,5 +1,7 @@
 //! More than 16 databases on real nodes.
 
+use std::assert_matches;
+
 use quorate_resp::Value;
 use quorate_testkit::Cluster;
 
@@ -18,9 +20,9 @@ fn further_databases_are_replicated_serve_blocked_clients_and_survive_a_restart(
     let (mut worker, mut producer) = (in_database(&cluster, 1, "255"), in_database(&cluster, 2, "255"));
     worker.send(&[&["BLPOP", "jobs", "0"]]).expect("an open connection");
     wait_until_info(&mut admin, "quorate_waiters:1");
-    assert!(matches!(admin.call(&["CONFIG", "SET", "databases", "16"]), Ok(Value::Error(_))));
+    assert_matches!(admin.call(&["CONFIG", "SET", "databases", "16"]), Ok(Value::Error(_)));
     producer.integer(&["RPUSH", "jobs", "first", "second"]);
-    assert!(matches!(worker.receive(), Ok(Value::Array(reply)) if reply[1].as_str() == Some("first")));
+    assert_matches!(worker.receive(), Ok(Value::Array(reply)) if reply[1].as_str() == Some("first"));
     wait_until_info(&mut admin, "quorate_hand_overs:0");
 
     // One node restarts from a snapshot, and the others from the log.

@@ -1,5 +1,6 @@
 //! Direct reads show nothing that the general path does not. A node in the read mode `index` has only that path.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
@@ -108,9 +109,7 @@ fn a_read_waits_for_a_pause_and_is_tracked() {
     call_ok(&mut reader, &["CLIENT", "TRACKING", "on"]);
     call(&mut reader, &["GET", "k"]);
     call_ok(&mut other, &["SET", "k", "v"]);
-    assert!(
-        matches!(reader.receive().unwrap(), Value::Push(parts) if parts[0].as_str() == Some("invalidate"))
-    );
+    assert_matches!(reader.receive().unwrap(), Value::Push(parts) if parts[0].as_str() == Some("invalidate"));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! `quorate doctor` against real nodes. The unit tests of its rules cover each finding and its thresholds.
 
+use std::assert_matches;
+
 use quorate_testkit::{Authority, Cluster, wait_until};
 use serde_json::Value;
 
@@ -47,7 +49,7 @@ fn the_doctor_sees_the_facts_of_other_nodes_and_works_without_a_quorum() {
 
     cluster.kill(2);
     let (status, _) = wait_finding(&cluster, &url, "node-unreachable", Some(3));
-    assert!(matches!(status, 1 | 2), "{status:?}");
+    assert_matches!(status, 1 | 2);
     cluster.kill(1);
     assert_eq!(wait_finding(&cluster, &url, "no-quorum", None).0, 2);
 

@@ -1,5 +1,6 @@
 //! Writes whose clients have left. Partitions are covered by the simulation.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use quorate_testkit::wait_until;
@@ -28,7 +29,7 @@ fn a_node_that_was_frozen_drops_the_writes_of_departed_clients() {
         cluster.client(other).call(&["BLPOP", "nothing", "2"]).unwrap();
         cluster.pause(frozen, false);
 
-        assert!(matches!(waits.receive().unwrap(), quorate_resp::Value::Integer(_)));
+        assert_matches!(waits.receive().unwrap(), quorate_resp::Value::Integer(_));
         wait_until_info(&mut waits, "errorstat_CLUSTERDOWN:count=2");
         assert_eq!(waits.text(&["GET", "status"]).as_deref(), Some("done"));
         cluster.wait_logged(frozen, "dropped writes that could not be replicated in time");

@@ -4,6 +4,7 @@ mod clients;
 mod extremes;
 mod pauses;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use quorate_resp::Value;
@@ -231,7 +232,7 @@ fn memory_can_be_freed_at_the_ceiling() {
     wait_for_full_ceiling(&mut client);
     call_line(&mut client, "MULTI");
     (0..400).for_each(|key| drop(call_line(&mut client, &format!("SETRANGE k{key} {} x", MIB - 1))));
-    assert!(matches!(call_line(&mut client, "EXEC"), Value::Array(_)));
+    assert_matches!(call_line(&mut client, "EXEC"), Value::Array(_));
 
     assert!(is_oom(&call_line(&mut client, "SET small value")));
     assert_eq!(call_line(&mut client, "GETDEL k0").as_bytes().map(<[u8]>::len), Some(MIB as usize));

@@ -1,5 +1,6 @@
 //! Recovery keeps what the disks hold, within the memory that serving needs.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
@@ -236,7 +237,7 @@ fn a_write_that_the_memory_ceiling_rejected_is_not_recovered() {
     set(&cluster, 0, "before", "v");
     snapshot_all(&cluster, 0);
     let reply = cluster.client(0).call(&["SETBIT", "rejected", "4000000000", "1"]).expect("a reply");
-    assert!(matches!(reply, Value::Error(_)), "{reply:?}");
+    assert_matches!(reply, Value::Error(_));
     cluster.kill(0);
     let report = recover(&cluster, 0, &cluster.dir().join("backup"), &["--json"]).success().json();
     assert_eq!((&report["keys"], &report["index"]), (&json!(1), &report["last"]));

@@ -2,6 +2,8 @@
 //!
 //! Only root can mount small volumes; `crates/raft/tests/cluster/space.rs` has the same scenarios on simulated disks.
 
+use std::assert_matches;
+
 use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until, wait_until};
 
@@ -97,10 +99,7 @@ fn a_value_that_the_volume_cannot_hold_is_rejected_and_stops_nothing() {
     let mut client = cluster.client(cluster.follower());
     let reply =
         client.call(&["SET", "large", &"x".repeat(volume_bytes() as usize * 2 / 3)]).expect("a reply");
-    assert!(
-        matches!(&reply, Value::Error(text) if text.starts_with(b"MISCONF The request is too large")),
-        "{reply:?}"
-    );
+    assert_matches!(&reply, Value::Error(text) if text.starts_with(b"MISCONF The request is too large"));
     assert_eq!(client.integer(&["INCR", "small"]), 1);
 }
 
@@ -162,10 +161,10 @@ fn deleting_data_ends_a_full_disk(engine: &str) {
         }
     };
     for _ in 0..3 {
-        assert!(matches!(call_next_node(&[&["LPOP", "list"]]), Value::Bulk(_)));
+        assert_matches!(call_next_node(&[&["LPOP", "list"]]), Value::Bulk(_));
     }
     let replies = call_next_node(&[&["MULTI"], &["EXPIRE", "page:0", "1000"], &["LLEN", "list"], &["EXEC"]]);
-    assert!(matches!(replies, Value::Array(replies) if replies[0] == Value::Integer(1)));
+    assert_matches!(replies, Value::Array(replies) if replies[0] == Value::Integer(1));
     let deleted = pages * 2 / 3;
     // Checked first, because a `DEL` that is repeated after a lost reply returns 0.
     for page in 0..deleted {

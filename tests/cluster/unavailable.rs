@@ -1,5 +1,6 @@
 //! What clients and operators get from a node that is starting, has no quorum, or runs a long script.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
@@ -41,7 +42,7 @@ fn without_a_quorum_a_client_gets_an_error_that_redis_has_or_is_disconnected() {
     ];
     clients.iter_mut().zip(requests).for_each(|(client, requests)| client.send(requests).unwrap());
     let [reader, others @ ..] = &mut clients;
-    assert!(matches!(reader.receive(), Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ")));
+    assert_matches!(reader.receive(), Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN "));
     for client in others {
         assert_eq!(client.receive().map_err(|error| error.kind()), Err(std::io::ErrorKind::UnexpectedEof));
     }
@@ -111,7 +112,7 @@ fn assert_nothing_waits_for(eval: &str, is_queued: bool) {
     assert!(trouble.contains(&format!("{eval} is still running")), "{trouble}");
 
     let mut client = cluster.client(0);
-    assert!(matches!(client.call(&["HELLO", "2", "AUTH", "default", "secret"]), Ok(Value::Array(_))));
+    assert_matches!(client.call(&["HELLO", "2", "AUTH", "default", "secret"]), Ok(Value::Array(_)));
     assert_eq!(client.text(&["PING"]).as_deref(), Some("PONG"));
     assert!(client.text(&["INFO"]).is_some_and(|info| info.contains("connected_clients:3")));
     cluster.stop(0);

@@ -1,5 +1,6 @@
 //! The codec and both connections, against scripted bytes.
 
+use std::assert_matches;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpListener;
 use std::time::Duration;
@@ -48,13 +49,13 @@ fn rejection_timeout_and_eof_are_distinct() {
     let (mut server, _) = listener.accept().expect("a client");
     server.write_all(b"-WRONGPASS no\r\n$2\r\na").expect("writes");
     let rejected = client.handshake(&Handshake { password: Some(b"p"), ..Handshake::default() });
-    assert!(matches!(rejected, Err(Error::Rejected(text)) if text == "WRONGPASS no"));
-    assert!(matches!(client.receive_within(Duration::from_millis(1)), Ok(None)));
+    assert_matches!(rejected, Err(Error::Rejected(text)) if text == "WRONGPASS no");
+    assert_matches!(client.receive_within(Duration::from_millis(1)), Ok(None));
     server.read_exact(&mut [0; b"*2\r\n$4\r\nAUTH\r\n$1\r\np\r\n".len()]).expect("the request");
     server.write_all(b"b\r\n").expect("writes");
     drop(server);
     assert_eq!(client.receive().expect("the rest of the reply").as_str(), Some("ab"));
-    assert!(matches!(client.receive(), Err(Error::Io(error)) if error.kind() == ErrorKind::UnexpectedEof));
+    assert_matches!(client.receive(), Err(Error::Io(error)) if error.kind() == ErrorKind::UnexpectedEof);
 }
 
 #[tokio::test]

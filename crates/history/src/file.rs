@@ -111,6 +111,8 @@ fn validate(operation: Operation) -> serde_json::Result<Operation> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::{Action, KeyOp, Outcome, Reply};
 
@@ -147,9 +149,9 @@ mod tests {
 
     #[test]
     fn invalid_files_are_rejected() {
-        assert!(matches!(read(&b""[..]), Err(FileError::Header)));
-        assert!(matches!(read(&b"{\"quorate_history\":2}\n"[..]), Err(FileError::Header)));
-        assert!(matches!(read(&b"{\"quorate_history\":1}\n{}\n"[..]), Err(FileError::Line(2, _))));
+        assert_matches!(read(&b""[..]), Err(FileError::Header));
+        assert_matches!(read(&b"{\"quorate_history\":2}\n"[..]), Err(FileError::Header));
+        assert_matches!(read(&b"{\"quorate_history\":1}\n{}\n"[..]), Err(FileError::Line(2, _)));
         let mut early = history();
         early.operations[0].outcome = Outcome::Unknown(4);
         let mut bytes = Vec::new();

@@ -352,6 +352,7 @@ fn map_command(args: Vec<Vec<u8>>, db: u32, databases: &Databases) -> Result<Vec
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::fs::File;
     use std::time::{Duration, SystemTime};
 
@@ -373,7 +374,7 @@ mod tests {
     fn commands_are_counted_and_truncation_is_reported() {
         let file = b"#TS:1\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n\
             *1\r\n$5\r\nMULTI\r\n*2\r\n$4\r\nINCR\r\n$1\r\na\r\n*1\r\n$4\r\nEXEC\r\n";
-        assert!(matches!(read(file), (Ok(2), 0)));
+        assert_matches!(read(file), (Ok(2), 0));
         for cut in 1..file.len() {
             let (result, warnings) = read(&file[..cut]);
             assert!(result.is_ok_and(|count| count < 2) && warnings <= 1, "cut at {cut}");

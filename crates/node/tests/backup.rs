@@ -1,5 +1,6 @@
 //! Backup files: the released format is readable, corruption is detected, and a restore checks its target.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -67,10 +68,10 @@ fn a_restore_writes_into_an_empty_directory_of_a_peer_only() {
         segment_bytes: 1 << 20,
     };
     let stranger = Restore { number: 3, ..restore.clone() };
-    assert!(matches!(stranger.from_file(&fixture()), Err(BackupError::NotAPeer(3))));
+    assert_matches!(stranger.from_file(&fixture()), Err(BackupError::NotAPeer(3)));
     let restored = restore.from_file(&fixture()).expect("it is restored");
     assert_eq!((restored.contents.index, restored.contents.state), (12, Some(Counts { keys: 7, users: 2 })));
-    assert!(matches!(restore.from_file(&fixture()), Err(BackupError::NotEmpty(_))));
+    assert_matches!(restore.from_file(&fixture()), Err(BackupError::NotEmpty(_)));
 
     // Another node joins the same cluster only if it is restored with the same options.
     let cluster = Some(restored.cluster);

@@ -123,6 +123,8 @@ pub(crate) fn vote_from_v1((term, node, committed): VoteV1) -> Vote {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const KIND: Kind = Kind { magic: b"QRTESTTT", version: 3 };
@@ -145,10 +147,7 @@ mod tests {
     #[test]
     fn other_versions_and_shapes_are_rejected() {
         let newer = encode(Kind { version: 4, ..KIND }, &1_u64).unwrap();
-        assert!(matches!(
-            decode::<u64>(KIND, &newer, "f"),
-            Err(Error::Version { found: 4, supported: 3, .. })
-        ));
+        assert_matches!(decode::<u64>(KIND, &newer, "f"), Err(Error::Version { found: 4, supported: 3, .. }));
         let frame = encode(KIND, &1_u64).unwrap();
         assert!(decode::<u32>(KIND, &frame, "f").is_err(), "bytes are left over");
         // A length prefix larger than the input must not be allocated.

@@ -181,6 +181,7 @@ fn quarantine_exists(disk: &dyn Disk, n: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
 
     use super::*;
@@ -247,7 +248,7 @@ mod tests {
                 DataDir::open(disk.clone(), DataDirOptions { engine, ..DataDirOptions::new(NodeId(3)) })
             };
             drop(open(first).unwrap());
-            assert!(matches!(open(other), Err(Error::OtherEngine { .. })));
+            assert_matches!(open(other), Err(Error::OtherEngine { .. }));
             assert_eq!(open(first).unwrap().data_loss(), None);
             DataDir::quarantine(disk.as_ref(), "for the test").unwrap();
             assert!(open(other).unwrap().recovered.is_new);

@@ -207,6 +207,7 @@ fn io_error(action: &'static str, dir: &Path, error: io::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::os::unix::fs::MetadataExt;
 
     use super::*;
@@ -249,7 +250,7 @@ mod tests {
         // The state of a rewrite that has renamed the new database, and could not open it.
         DurableSled::open(&root.with_extension("new")).unwrap().0.commit(set(b"new")).unwrap();
         *store.health.lock() = Health::SyncFailed;
-        assert!(matches!(store.repair(), Err(Error::DiskFull { .. })));
+        assert_matches!(store.repair(), Err(Error::DiskFull { .. }));
         fs::rename(&root, root.with_extension("old")).and_then(|()| finish_rewrite(&root)).unwrap();
         store.repair().unwrap();
         assert!(has(&store, b"new"));

@@ -1,5 +1,6 @@
 //! Handshakes over an in-memory pipe: which peers are accepted, the error messages, and reloading.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -246,14 +247,14 @@ async fn a_plaintext_peer_is_distinguished_from_a_rejection() {
     };
     let (near, far) = duplex(4096);
     let far = plain(b"QRTPEER\0 and so on, as long as a hello is", far).await;
-    assert!(matches!(peers.connect("localhost:1", near).await, Err(PeerFailure::Plain(_))));
+    assert_matches!(peers.connect("localhost:1", near).await, Err(PeerFailure::Plain(_)));
     drop(far);
     let (near, far) = duplex(4096);
     drop(far);
-    assert!(matches!(peers.connect("localhost:1", near).await, Err(PeerFailure::Plain(_))));
+    assert_matches!(peers.connect("localhost:1", near).await, Err(PeerFailure::Plain(_)));
     let (near, far) = duplex(4096);
     let far = plain(b"QRTPEER\0 and so on", far).await;
-    assert!(matches!(peers.accept(near).await, Err(PeerFailure::Plain(_))));
+    assert_matches!(peers.accept(near).await, Err(PeerFailure::Plain(_)));
     drop(far);
 }
 

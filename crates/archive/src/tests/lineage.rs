@@ -1,5 +1,7 @@
 //! Several clusters in one archive.
 
+use std::assert_matches;
+
 use super::*;
 use crate::{Parent, Target};
 
@@ -101,7 +103,7 @@ async fn relatives_that_both_run_are_ambiguous_until_one_survives() {
     trial.snapshot(9).await;
     write_at(&trial, 10, 110_000).await;
     write_at(&parent, 30, 105_000).await;
-    assert!(matches!(plan(&parent, Target::Latest).await, Err(Error::Ambiguous { .. })));
+    assert_matches!(plan(&parent, Target::Latest).await, Err(Error::Ambiguous { .. }));
     write_at(&parent, 31, 1_000_000).await;
     assert_eq!(plan(&parent, Target::Latest).await.unwrap(), (CLUSTER, 31));
 }
@@ -109,7 +111,7 @@ async fn relatives_that_both_run_are_ambiguous_until_one_survives() {
 #[tokio::test]
 async fn unrelated_clusters_are_never_guessed() {
     let (_directory, first) = Writer::in_directory().await;
-    assert!(matches!(plan(&first, Target::Latest).await, Err(Error::Empty { .. })));
+    assert_matches!(plan(&first, Target::Latest).await, Err(Error::Empty { .. }));
     first.segment(0..=9).await;
     let second = Writer { archive: first.archive.clone(), cluster: ClusterId::from(2) };
     second.archive.register(second.cluster, 9_000_000, None).await.unwrap();
@@ -120,7 +122,7 @@ async fn unrelated_clusters_are_never_guessed() {
     assert!(error.contains(&CLUSTER.to_string()) && error.contains(&second.cluster.to_string()), "{error}");
     let catalog = first.archive.catalog().await.unwrap();
     assert_eq!(catalog.plan(Some(CLUSTER), Target::Latest).unwrap().1.last, 9);
-    assert!(matches!(catalog.lineage(Some(ClusterId::from(3))), Err(Error::UnknownCluster { .. })));
+    assert_matches!(catalog.lineage(Some(ClusterId::from(3))), Err(Error::UnknownCluster { .. }));
 }
 
 #[tokio::test]
@@ -136,7 +138,7 @@ async fn registering_again_keeps_the_record() {
 async fn a_clusters_own_directory_is_not_an_empty_archive() {
     let (_directory, writer) = Writer::in_directory().await;
     writer.segment(0..=9).await;
-    assert!(matches!(open(&writer.path("")).catalog().await, Err(Error::Location { .. })));
+    assert_matches!(open(&writer.path("")).catalog().await, Err(Error::Location { .. }));
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Uploads and downloads, and their resumption.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
@@ -23,7 +24,7 @@ async fn overlapping_segments_yield_each_entry_once() {
     for (first, last) in [(0, 15), (3, 12), (9, 9), (10, 9)] {
         assert_eq!(writer.read(first, last).await.unwrap(), entries(first..=last));
     }
-    assert!(matches!(writer.read(14, 16).await, Err(Error::NotRestorable { .. })));
+    assert_matches!(writer.read(14, 16).await, Err(Error::NotRestorable { .. }));
 }
 
 #[tokio::test]
@@ -76,7 +77,7 @@ async fn an_interrupted_upload_is_invisible_and_resumes() {
     let file = large_file();
     let start = Cursor::new(file[..PART_BYTES as usize + 1].to_vec());
     let interrupted = writer.archive.put_snapshot(CLUSTER, at(7), "id", file.len() as u64, start).await;
-    assert!(matches!(interrupted, Err(Error::Local { .. })), "{interrupted:?}");
+    assert_matches!(interrupted, Err(Error::Local { .. }));
     assert!(writer.archive.catalog().await.unwrap().is_empty());
     let first = fs::read_dir(writer.path("parts")).unwrap().next().unwrap().unwrap().path();
     let inode = fs::metadata(&first).unwrap().ino();
@@ -138,7 +139,7 @@ async fn invalid_uploads_are_rejected() {
         archive.put_gap(CLUSTER, Gap { first: 5, last: 4 }).await.err(),
         archive.put_snapshot(CLUSTER, at(1), "id", 0, std::io::empty()).await.err(),
     ] {
-        assert!(matches!(error, Some(Error::Input { .. })), "{error:?}");
+        assert_matches!(error, Some(Error::Input { .. }));
     }
     assert!(archive.catalog().await.unwrap().is_empty());
 }

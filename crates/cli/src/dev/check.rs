@@ -79,6 +79,7 @@ fn call(node: &mut Connection, args: &[&str]) -> anyhow::Result<Value> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::io::{Read, Write};
     use std::net::TcpListener;
     use std::sync::{Arc, Mutex};
@@ -117,9 +118,9 @@ mod tests {
         let shared = Arc::default();
         let nodes = [(1, node(&shared, None)), (2, node(&shared, None)), (3, node(&shared, None))];
         let event = run(&nodes).expect("checked");
-        assert!(matches!(&event, Event::Checked { wrote: 1, read, .. } if *read == [2, 3]), "{event:?}");
+        assert_matches!(&event, Event::Checked { wrote: 1, read, .. } if *read == [2, 3]);
         let alone = run(&[(1, node(&shared, None))]).expect("checked");
-        assert!(matches!(&alone, Event::Checked { wrote: 1, read, .. } if read.is_empty()), "{alone:?}");
+        assert_matches!(&alone, Event::Checked { wrote: 1, read, .. } if read.is_empty());
     }
 
     #[test]

@@ -212,6 +212,7 @@ fn tail(log: &Path) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::net::SocketAddr;
 
     use super::*;
@@ -276,10 +277,7 @@ mod tests {
         let first = node.started().await;
         node.controls.send(Control::Kill).await.expect("still supervised");
         let died = node.next().await;
-        assert!(
-            matches!(&died, Event::NodeDied { reason, .. } if reason.to_string() == "was killed by signal 9"),
-            "{died:?}"
-        );
+        assert_matches!(&died, Event::NodeDied { reason, .. } if reason.to_string() == "was killed by signal 9");
         let second = node.started().await;
         assert_ne!(first, second);
         assert!(!is_running(first) && is_running(second));
@@ -346,7 +344,7 @@ mod tests {
         let (sender, mut events) = mpsc::unbounded_channel();
         let task = tokio::spawn(supervise(plan, received, sender));
         let died = events.recv().await.expect("an event");
-        assert!(matches!(&died, Event::NodeDied { reason: ExitReason::NotStarted(_), .. }), "{died:?}");
+        assert_matches!(&died, Event::NodeDied { reason: ExitReason::NotStarted(_), .. });
         drop(controls);
         task.await.expect("no panic");
     }

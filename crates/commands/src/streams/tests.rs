@@ -1,5 +1,7 @@
 //! Streams in unusual states, such as those that only `RESTORE` or `XSETID` can create.
 
+use std::assert_matches;
+
 use quorate_keyspace::{
     Consumer, DbIndex, Group, Millis, ProducerRetention, Producers, Rng, Seed, StreamId, StreamLimits,
     StreamValue, Value as Stored,
@@ -17,7 +19,7 @@ fn run(machine: &mut Machine, request: &str) -> Value {
 
 fn restore(machine: &mut Machine, key: &str, payload: &[u8]) {
     let reply = machine.run(&[b"RESTORE", key.as_bytes(), b"0", payload, b"REPLACE"]);
-    assert!(matches!(reply, Value::Simple(_)), "{reply:?}");
+    assert_matches!(reply, Value::Simple(_));
 }
 
 /// Returns a machine with an empty stream `s`, whose counters all have the value `count`.

@@ -1,5 +1,7 @@
 //! Round trips of snapshots, and decoding of corrupt ones.
 
+use std::assert_matches;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -355,7 +357,7 @@ fn databases_above_15_are_written_as_version_3_once_they_are_used() {
     assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), keyspace.digest());
     check_round_trip(&keyspace);
     let as_version_2 = [&written[..5], &[2], &written[6..]].concat();
-    assert!(matches!(Keyspace::decode([as_version_2]), Err(crate::Error::Corrupt(_))));
+    assert_matches!(Keyspace::decode([as_version_2]), Err(crate::Error::Corrupt(_)));
 }
 
 #[test]

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::io::Write as _;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -146,7 +147,7 @@ fn files_that_redis_loads_are_imported() {
     }
     let out_of_memory =
         |request: &str| request.starts_with("LPUSH").then(|| "-OOM command not allowed\r\n".into());
-    assert!(matches!(import(&commands, out_of_memory).0, Err(Error::Rejected { .. })));
+    assert_matches!(import(&commands, out_of_memory).0, Err(Error::Rejected { .. }));
 }
 
 #[test]
@@ -170,7 +171,7 @@ fn a_failed_replay_restores_the_expiries_that_it_deferred() {
         _ => None,
     };
     let (result, writes) = import(&aof(&["PEXPIREAT first 5", "SET full v"]), reply);
-    assert!(matches!(result, Err(Error::Rejected { .. })), "{result:?}");
+    assert_matches!(result, Err(Error::Rejected { .. }));
     let expiries: Vec<_> = writes.iter().filter(|write| write.starts_with("PEXPIREAT")).collect();
     assert_eq!(expiries, ["PEXPIREAT first 7000000000000000005", "PEXPIREAT first 5 XX"]);
     assert_eq!(writes.last().expect("writes"), "DEL quorate:import:progress:deferred");

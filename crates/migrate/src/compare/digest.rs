@@ -218,6 +218,8 @@ fn of_group(group: &Group) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::rdb::{Item, Reader, with_footer};
 
@@ -271,7 +273,7 @@ mod tests {
         }
         let file = [b"REDIS0003\x02\x01s", &value[..], b"\xff"].concat();
         let mut reader = Reader::new(&file[..]).expect("a file");
-        assert!(matches!(reader.next_item(), Ok(Item::Begin(_, Type::Set))));
+        assert_matches!(reader.next_item(), Ok(Item::Begin(_, Type::Set)));
         let mut digest = Digest::new(Type::Set);
         while let Item::Part(part) = reader.next_item().expect("a part") {
             digest.add(&part);

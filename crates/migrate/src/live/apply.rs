@@ -390,6 +390,7 @@ pub(super) fn route(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
@@ -448,7 +449,7 @@ mod tests {
         let (result, _, warnings) = apply(move |_, _| replies("ERR no such key"));
         assert!(result.is_ok() && warnings == 1, "{result:?}, {warnings} warnings");
         let (result, ..) = apply(move |_, _| replies("WRONGTYPE Operation against a key"));
-        assert!(matches!(result, Err(Error::Diverged(_))), "{result:?}");
+        assert_matches!(result, Err(Error::Diverged(_)));
     }
 
     /// Returns the commands sent for a transaction, without the batch's own, and with long values cut to one letter.
@@ -501,6 +502,6 @@ mod tests {
             _ => "+OK\r\n".into(),
         });
         let (result, _) = apply_to(&target, &[&["RENAME", "quorate:import:0:a", "a"]]);
-        assert!(matches!(result, Err(Error::Diverged(_))), "{result:?}");
+        assert_matches!(result, Err(Error::Diverged(_)));
     }
 }

@@ -236,6 +236,7 @@ fn parse_hello(message: &Value) -> Option<(String, String, View)> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
@@ -310,7 +311,7 @@ mod tests {
         });
         let mut control = source.connect();
         let mut discover = || Sentinels::discover(&source.address, &mut control);
-        assert!(matches!(discover(), Ok(None)));
-        assert!(matches!(discover(), Err(Error::Usage(what)) if what.contains("CLIENT SETNAME")));
+        assert_matches!(discover(), Ok(None));
+        assert_matches!(discover(), Err(Error::Usage(what)) if what.contains("CLIENT SETNAME"));
     }
 }

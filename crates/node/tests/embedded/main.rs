@@ -18,6 +18,7 @@ mod subscriptions;
 mod testing;
 mod typed;
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::path::Path;
@@ -84,7 +85,7 @@ async fn the_builder_rejects_what_the_server_rejects() {
     ] {
         let error = builder.start(Components::real()).await.expect_err("an error");
         assert!(error.to_string().starts_with(&format!("invalid setting: {expected}")), "{error}");
-        assert!(matches!(error, Error::System { source, .. } if source.kind() == ErrorKind::InvalidInput));
+        assert_matches!(error, Error::System { source, .. } if source.kind() == ErrorKind::InvalidInput);
     }
     assert!(!options.data_dir.exists());
 }
@@ -123,7 +124,7 @@ async fn a_node_with_quarantined_data_forms_no_cluster() {
     let mut phase = node.phase();
     let waits = |phase: &Phase| !matches!(phase, Phase::Starting(why) if !why.contains("quarantined"));
     let settled = phase.wait_for(waits).await.expect("it lives").clone();
-    assert!(matches!(settled, Phase::Starting(_)), "{settled:?}");
+    assert_matches!(settled, Phase::Starting(_));
     node.stop().await;
 
     std::fs::remove_dir_all(&aside).expect("it is there");

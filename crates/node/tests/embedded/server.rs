@@ -1,5 +1,6 @@
 //! The whole server in the process. `crates/cli/tests/program/embedded.rs` runs the command-line tools against it.
 
+use std::assert_matches;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -157,7 +158,7 @@ async fn a_dropped_stop_continues_and_serves_during_the_shutdown_delay() {
     until(async || get(&server, "/readyz").await.starts_with("HTTP/1.1 503")).await;
     assert_eq!(exchange(&mut server.node().connect(), "INCR count\r\nSHUTDOWN").await, ":1");
     completes(server.stopped()).await.unwrap();
-    assert!(matches!(*server.node().phase().borrow(), Phase::Stopped));
+    assert_matches!(*server.node().phase().borrow(), Phase::Stopped);
 }
 
 #[tokio::test]

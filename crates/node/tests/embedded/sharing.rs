@@ -1,5 +1,6 @@
 //! Calls that share a client do not share their failures, memory or waits.
 
+use std::assert_matches;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,9 +31,9 @@ async fn a_reply_does_not_keep_those_of_other_calls() {
     let site = Site::single().await;
     run(&site.client(), "MSET a 1 b 2").await;
     let replies = together(&site.client(), &["GET a", "MGET a b"], async {}).await;
-    assert!(matches!(&replies[0], Ok(Value::Bulk(text)) if text.is_unique()));
+    assert_matches!(&replies[0], Ok(Value::Bulk(text)) if text.is_unique());
     let items = replies[1].as_ref().unwrap().as_array().unwrap();
-    assert!(matches!(&items[1], Value::Bulk(text) if text.is_unique()));
+    assert_matches!(&items[1], Value::Bulk(text) if text.is_unique());
     site.stop().await;
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the storage adapters: openraft's own suite, and the cases that it omits.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -151,7 +152,7 @@ async fn an_append_is_readable_at_once_and_complete_only_after_the_sync() {
         let mut done = append(&mut log, vec![entry(index, 100)]).await;
         // Inline, the write and its sync come before the callback, which has been called by now.
         assert!(disk.counters().file_syncs > syncs);
-        assert!(matches!(done.try_recv(), Ok(Ok(()))));
+        assert_matches!(done.try_recv(), Ok(Ok(())));
         assert_eq!(log.try_get_log_entries(index..).await.expect("readable"), [entry(index, 100)]);
     }
     // Completed appends survive a power cut.
@@ -183,7 +184,7 @@ async fn a_saved_vote_implies_that_earlier_appends_are_durable() {
     let vote = Vote { leader: quorate_storage::LeaderId { term: 7, node: 1 }, committed: true };
     let mut done = append(&mut log, (0..100).map(|index| entry(index, 1000)).collect()).await;
     log.save_vote(&types::o_vote(vote)).await.expect("saved");
-    assert!(matches!(done.try_recv(), Ok(Ok(()))));
+    assert_matches!(done.try_recv(), Ok(Ok(())));
     assert_eq!(log.elections.settled_vote(), Some(vote));
     disk.cut_power();
     disk.restart();

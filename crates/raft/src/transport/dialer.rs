@@ -252,6 +252,7 @@ fn no_address() -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
@@ -330,7 +331,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_first_lookup_continues_after_its_caller_has_given_up() {
         let (_, dialer) = dialer(SLOW, Some(vec!["127.0.0.3:7"]));
-        assert!(matches!(dialer.resolve(NAME, LIMIT).await, Err(LookupError::Timeout(LIMIT))));
+        assert_matches!(dialer.resolve(NAME, LIMIT).await, Err(LookupError::Timeout(LIMIT)));
         sleep(SLOW).await;
         assert_eq!(dial(&dialer).await.0, "127.0.0.3:7");
     }
@@ -338,7 +339,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_assumed_address_serves_until_a_lookup_succeeds() {
         let (net, dialer) = dialer(Duration::ZERO, None);
-        assert!(matches!(dialer.resolve(NAME, LIMIT).await, Err(LookupError::Failed(_))));
+        assert_matches!(dialer.resolve(NAME, LIMIT).await, Err(LookupError::Failed(_)));
         dialer.assume(NAME, "::ffff:127.0.0.9".parse().unwrap());
         assert_eq!(dial(&dialer).await.0, "127.0.0.9:7");
         *net.dns.lock() = (Duration::ZERO, Some(vec!["127.0.0.3:7"]));

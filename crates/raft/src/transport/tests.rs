@@ -1,5 +1,6 @@
 //! Transports over loopback.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_testkit::{Authority, Valid};
@@ -103,7 +104,7 @@ async fn a_missing_response_is_a_timeout() {
     let (one, _two, _echo) = pair().await;
     let limit = Duration::from_millis(50);
     let result = one.call(NodeId(2), Channel::Admin, STUCK, "x".into(), limit).await;
-    assert!(matches!(result, Err(CallError::Timeout { .. })), "{result:?}");
+    assert_matches!(result, Err(CallError::Timeout { .. }));
     assert!(one.call(NodeId(2), Channel::Admin, 70, "x".into(), TEST_TIMEOUT).await.is_ok());
     let result = one.call(NodeId(9), Channel::Admin, 70, "x".into(), TEST_TIMEOUT).await;
     assert_eq!(result, Err(CallError::NoAddress(NodeId(9))));
@@ -138,13 +139,13 @@ async fn forwarded_batches_arrive_in_order_and_a_broken_stream_is_noticed() {
     }
     echo.held.lock().clear();
     assert_eq!(replies.next().await, None);
-    assert!(matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_))));
+    assert_matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_)));
 
     // So does the peer's shutdown.
     let (sender, mut replies) = one.forward(NodeId(2)).await.expect("connects again");
     two.shutdown().await;
     assert_eq!(replies.next().await, None);
-    assert!(matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_))));
+    assert_matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_)));
 }
 
 #[tokio::test]
@@ -204,7 +205,7 @@ async fn a_node_without_identity_remembers_members_that_know_the_secret() {
         let (member, _) = node(identity(id), with(secret)).await;
         member.set_advertised_address(NodeId(1), &blank.local_addr().to_string());
         let reply = member.call(NodeId(1), Channel::Control, 70, "hi".into(), TEST_TIMEOUT).await;
-        assert!(matches!(reply, Err(CallError::Rejected { .. })), "{reply:?}");
+        assert_matches!(reply, Err(CallError::Rejected { .. }));
     }
     let recorded = async {
         while blank.visits().is_empty() {
@@ -282,7 +283,7 @@ async fn an_unresponsive_peer_is_disconnected() {
     one.set_advertised_address(NodeId(2), &addr.to_string());
     let (sender, mut replies) = one.forward(NodeId(2)).await.expect("connects");
     assert_eq!(replies.next().await, None);
-    assert!(matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_))));
+    assert_matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_)));
 }
 
 #[tokio::test]

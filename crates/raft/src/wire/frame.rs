@@ -277,6 +277,8 @@ impl Buf for Parts {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tokio::io::AsyncWriteExt;
 
     use super::*;
@@ -380,6 +382,6 @@ mod tests {
     fn an_oversized_frame_is_rejected_before_its_body_is_read() {
         let frame = Frame::new(Class::Request, 1, 1, Bytes::from(vec![0; 101]));
         assert!(decode(&mut sent(&frame), 100).is_err());
-        assert!(matches!(decode(&mut sent(&frame), 101), Ok(Ok(_))));
+        assert_matches!(decode(&mut sent(&frame), 101), Ok(Ok(_)));
     }
 }

@@ -1,5 +1,6 @@
 //! Changes of the membership and of the leader.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_raft::{Error, LeaderId, NodeId, NodeInfo};
@@ -24,7 +25,7 @@ async fn a_learner_becomes_a_voter_and_the_leader_is_removed() {
     assert_eq!(leader.raft.members().learners, set([new]));
 
     let missing = leader.raft.change_voters(set([1, 2, 3, 9]), true).await;
-    assert!(matches!(missing, Err(Error::Unsafe(_))), "{missing:?}");
+    assert_matches!(missing, Err(Error::Unsafe(_)));
 
     // The leader leaves as the new node becomes a voter: one joint change.
     let old = leader.id.0;
@@ -42,7 +43,7 @@ async fn a_learner_becomes_a_voter_and_the_leader_is_removed() {
     let gone = tokio::time::timeout(TEST_TIMEOUT, shown.wait_for(|members| members.nodes.keys().eq(&voters)));
     gone.await.expect("it is shown soon").expect("the node runs");
     let voter = next.raft.remove_nodes(set([next.id.0])).await;
-    assert!(matches!(voter, Err(Error::Unsafe(_))), "{voter:?}");
+    assert_matches!(voter, Err(Error::Unsafe(_)));
     cluster.shutdown().await;
 }
 
@@ -51,7 +52,7 @@ async fn a_cluster_is_formed_only_once() {
     let cluster = Cluster::start(3, test_options()).await;
     let infos = cluster.infos();
     let outsider = BTreeMap::from([(NodeId(2), cluster.info(2))]);
-    assert!(matches!(cluster.node(1).raft.initialize(outsider).await, Err(Error::Unsafe(_))));
+    assert_matches!(cluster.node(1).raft.initialize(outsider).await, Err(Error::Unsafe(_)));
     cluster.node(1).raft.initialize(infos.clone()).await.expect("a fresh node can be initialized");
     cluster.leader().await;
     for id in 1..=3 {
@@ -60,7 +61,7 @@ async fn a_cluster_is_formed_only_once() {
             now.leader.is_some() && !node.raft.members().nodes.is_empty()
         })
         .await;
-        assert!(matches!(node.raft.initialize(infos.clone()).await, Err(Error::AlreadyFormed)));
+        assert_matches!(node.raft.initialize(infos.clone()).await, Err(Error::AlreadyFormed));
         assert_eq!(node.raft.members().voter_ids(), set([1, 2, 3]));
     }
     cluster.shutdown().await;
@@ -78,7 +79,7 @@ async fn leadership_moves_to_the_chosen_node_and_not_to_an_unresponsive_one() {
     let follower = (1..=3).find(|id| *id != leader).expect("three nodes run");
     cluster.node(follower).until("news of the leader", |now| now.leader == Some(NodeId(leader))).await;
     let result = cluster.node(follower).raft.transfer_leader(NodeId(follower)).await;
-    assert!(matches!(result, Err(Error::NotLeader { leader: Some(id) }) if id.0 == leader), "{result:?}");
+    assert_matches!(result, Err(Error::NotLeader { leader: Some(id) }) if id.0 == leader);
 
     let silence = |now: &quorate_raft::Metrics| now.since_response.get(&NodeId(follower)).copied().flatten();
     cluster.node(leader).until("a response", |now| silence(now).is_some()).await;
@@ -86,7 +87,7 @@ async fn leadership_moves_to_the_chosen_node_and_not_to_an_unresponsive_one() {
     let node = cluster.node(leader);
     node.until("silence", |now| silence(now) > Some(test_options().election_max)).await;
     let result = node.raft.transfer_leader(NodeId(follower)).await;
-    assert!(matches!(result, Err(Error::Unsafe(_))), "{result:?}");
+    assert_matches!(result, Err(Error::Unsafe(_)));
     node.propose(100, 10).await;
     cluster.agree(110).await;
     cluster.shutdown().await;
@@ -103,7 +104,7 @@ async fn a_new_address_reaches_every_node() {
         node.until("the new info", |_| node.raft.members().nodes.get(&NodeId(2)) == Some(&info)).await;
     }
     let unknown = leader.raft.set_node_info(NodeId(7), info).await;
-    assert!(matches!(unknown, Err(Error::Unsafe(_))), "{unknown:?}");
+    assert_matches!(unknown, Err(Error::Unsafe(_)));
     cluster.shutdown().await;
 }
 

@@ -1,6 +1,7 @@
 //! Elections, proposals, crashes, read index and leases.
 
 use std::{
+    assert_matches,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -165,10 +166,7 @@ async fn a_leader_without_a_quorum_neither_commits_nor_confirms_reads() {
     let (rejected, on_rejection) = rejections();
     alone.raft.propose(data(0), on_rejection()).await.expect("Raft runs");
     let read_index = alone.raft.read_index().await;
-    assert!(
-        matches!(read_index, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. })),
-        "{read_index:?}"
-    );
+    assert_matches!(read_index, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. }));
     assert_eq!(alone.seen().count, 0);
 
     // Its entry may commit once it has a quorum again; it must not be lost silently.
@@ -219,7 +217,7 @@ async fn an_ack_for_another_leader_confirms_nothing() {
     assert_ne!(cluster.node(follower).raft.leadership_ack(), Some(before), "its vote is with the new leader");
     cluster.stop(follower).await;
     let stale = cluster.node(next).raft.read_index_with(Some((NodeId(follower), before))).await;
-    assert!(matches!(stale, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. })), "{stale:?}");
+    assert_matches!(stale, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. }));
     cluster.boot(old).await;
     cluster.boot(follower).await;
     // A restarted leader no longer leads, although its durable vote is its own.

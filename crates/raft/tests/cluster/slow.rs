@@ -1,6 +1,7 @@
 //! Slow disks and a busy consensus thread cost latency, not availability.
 
 use std::{
+    assert_matches,
     sync::atomic::{AtomicU64, Ordering},
     thread,
     time::Duration,
@@ -79,7 +80,7 @@ async fn a_leader_does_not_win_back_a_transfer_to_voters_with_slow_disks() {
     DISK.0.store(test_options().election_max.as_millis() as u64, Ordering::Relaxed);
     leader.propose(2, 1).await;
     let outcome = leader.raft.transfer_leader(NodeId(2)).await;
-    assert!(matches!(outcome, Ok(()) | Err(quorate_raft::Error::Timeout(_))), "{outcome:?}");
+    assert_matches!(outcome, Ok(()) | Err(quorate_raft::Error::Timeout(_)));
     DISK.0.store(0, Ordering::Relaxed);
     let next = leader.until("the next leader", |now| now.term > term && now.leader.is_some()).await;
     assert_ne!(next.leader, Some(leader.id));

@@ -1,5 +1,7 @@
 //! Replays of handmade logs.
 
+use std::assert_matches;
+
 use bytes::BytesMut;
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_raft_types::{Members, NodeId};
@@ -141,7 +143,7 @@ fn a_replay_stops_between_two_requests() {
         replay.apply_first(&log.entries[1], requests).unwrap();
         let keys: Vec<u8> = replay.data().capture().keys().flat_map(|key| key.name.to_vec()).collect();
         assert_eq!(keys, expected.as_bytes(), "{requests} requests");
-        assert!(matches!(replay.apply(&log.entries[2], None), Err(ReplayError::Stopped(1))));
+        assert_matches!(replay.apply(&log.entries[2], None), Err(ReplayError::Stopped(1)));
     }
 }
 
@@ -149,8 +151,8 @@ fn a_replay_stops_between_two_requests() {
 fn gaps_and_newer_feature_levels_are_rejected() {
     let mut log = Log::new();
     log.push(batch::level(LEVEL + 1));
-    assert!(matches!(Replay::empty().apply(&log.entries[1], None), Err(ReplayError::Missing(0))));
-    assert!(matches!(log.replay(1).apply(&log.entries[1], None), Err(ReplayError::FeatureLevel(_))));
+    assert_matches!(Replay::empty().apply(&log.entries[1], None), Err(ReplayError::Missing(0)));
+    assert_matches!(log.replay(1).apply(&log.entries[1], None), Err(ReplayError::FeatureLevel(_)));
 }
 
 #[test]

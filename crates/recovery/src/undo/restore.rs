@@ -141,6 +141,8 @@ impl RestoreOutcome {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -152,7 +154,7 @@ mod tests {
         restores.iter().for_each(|restore| restore.encode(&mut valid));
         assert_eq!(decode_restores(valid.clone().into()).expect("a valid body"), restores);
         let too_many = valid.repeat(REQUEST_KEYS_MAX / 2 + 1);
-        assert!(matches!(decode_restores(too_many.into()), Err(MalformedRestores::TooMany)));
+        assert_matches!(decode_restores(too_many.into()), Err(MalformedRestores::TooMany));
         quorate_fuzzing::Parser::new("node-restores", crate::fuzzing::restores, vec![valid]).fuzz(2000);
     }
 

@@ -1,5 +1,6 @@
 //! The archiver of a real node, with a bug that makes one of its activities panic.
 
+use std::assert_matches;
 use std::path::PathBuf;
 
 use tempfile::TempDir;
@@ -175,6 +176,6 @@ async fn the_last_upload_fails_if_no_leader_has_started_the_archive() {
     fixture.archiver.state.lock().unarchived = None;
     let other = ClusterId::from(!fixture.node.retained().unwrap().cluster);
     let result = fixture.archiver.upload_applied(other).await;
-    assert!(matches!(result, Err(Error::NotStarted)), "{result:?}");
+    assert_matches!(result, Err(Error::NotStarted));
     fixture.node.stop().await;
 }

@@ -1,5 +1,6 @@
 //! Tests of the views against an in-memory backend.
 
+use std::assert_matches;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -182,9 +183,9 @@ async fn the_acl_of_a_user_applies() {
         assert!(matches!(fixture.detail(viewer, name).await, Err(ViewError::Denied(_))), "{name}");
     }
     let other_db = KeyQuery { db: Some(1), ..KeyQuery::default() };
-    assert!(matches!(fixture.browser.list(&app, other_db).await, Err(ViewError::Denied("SELECT"))));
-    assert!(matches!(fixture.browser.list(&ops, KeyQuery::default()).await, Err(ViewError::Denied("SCAN"))));
-    assert!(matches!(fixture.browser.find_largest(&ops).await, Err(ViewError::Denied("SCAN"))));
+    assert_matches!(fixture.browser.list(&app, other_db).await, Err(ViewError::Denied("SELECT")));
+    assert_matches!(fixture.browser.list(&ops, KeyQuery::default()).await, Err(ViewError::Denied("SCAN")));
+    assert_matches!(fixture.browser.find_largest(&ops).await, Err(ViewError::Denied("SCAN")));
 }
 
 #[tokio::test]

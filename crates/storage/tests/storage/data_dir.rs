@@ -1,6 +1,6 @@
 //! Tests of the data directory: locking, identity, quarantine, and rollback detection by the ledger.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{assert_matches, fs, path::Path, sync::Arc};
 
 use crate::support::*;
 use bytes::Bytes;
@@ -50,7 +50,7 @@ fn only_one_process_can_open_a_data_directory() {
     let disk = SimDisk::new(1);
     let sim = || open_sim_dir(&disk, 7);
     let dir = sim().unwrap();
-    assert!(matches!(sim(), Err(Error::Locked { .. })));
+    assert_matches!(sim(), Err(Error::Locked { .. }));
     disk.restart();
     sim().expect("a crash frees the lock");
     drop(dir);
@@ -73,16 +73,16 @@ fn incarnations_only_go_up_and_identities_do_not_mix() {
     let mut dir = sim(7).unwrap();
     dir.set_cluster_id(5).unwrap();
     dir.set_cluster_id(5).unwrap();
-    assert!(matches!(dir.set_cluster_id(6), Err(Error::Identity { .. })));
+    assert_matches!(dir.set_cluster_id(6), Err(Error::Identity { .. }));
     drop(dir);
     disk.restart();
-    assert!(matches!(sim(8), Err(Error::Identity { .. })));
+    assert_matches!(sim(8), Err(Error::Identity { .. }));
     assert_eq!(sim(7).unwrap().identity.cluster_id, Some(5));
     let mut content = disk.content("identity").unwrap();
     content[30] ^= 1;
     disk.put("identity", &content);
     disk.restart();
-    assert!(matches!(sim(7), Err(Error::Corrupt { .. })));
+    assert_matches!(sim(7), Err(Error::Corrupt { .. }));
 }
 
 /// A node that dies while it opens its first log is given another id when it joins again.
@@ -99,7 +99,7 @@ fn a_directory_without_a_cluster_takes_another_node_id() {
     dir.set_cluster_id(1).unwrap();
     drop(dir);
     disk.restart();
-    assert!(matches!(open(4), Err(Error::Identity { .. })));
+    assert_matches!(open(4), Err(Error::Identity { .. }));
     assert_eq!(open(5).unwrap().identity.incarnation, 3);
 }
 
@@ -189,7 +189,7 @@ fn a_position_covered_only_by_the_snapshot_is_not_a_rollback() {
     assert_eq!((dir.recovered.state.last, dir.verdict.clone()), (Some(id(1, 19)), LedgerCheck::Consistent));
     dir.ledger.checkpoint(id(2, 501)).unwrap();
     drop(dir);
-    assert!(matches!(open(root.path()).unwrap().verdict, LedgerCheck::LogRolledBack { .. }));
+    assert_matches!(open(root.path()).unwrap().verdict, LedgerCheck::LogRolledBack { .. });
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! One conformance suite, run for each log engine, disk and executor.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use crate::support::*;
@@ -165,7 +166,7 @@ fn check_misuse_changes_nothing(subject: &Subject) {
     let (log, _) = subject.reopen(log);
     log.close().unwrap();
     log.close().expect("closing twice is fine");
-    assert!(matches!(*append(&log, entries(5, 1010..1011)).unwrap_err(), Error::Closed));
+    assert_matches!(*append(&log, entries(5, 1010..1011)).unwrap_err(), Error::Closed);
 }
 
 fn check_large_entries(subject: &Subject) {
@@ -222,5 +223,5 @@ fn sled_on_a_real_disk() {
     }
     let disk = Arc::new(SimDisk::new(1));
     let result = Log::open(disk, small(), LogEngineKind::Sled, Executor::Inline);
-    assert!(matches!(result, Err(Error::Unsupported(_))));
+    assert_matches!(result, Err(Error::Unsupported(_)));
 }

@@ -1,7 +1,7 @@
 //! Tests of the log under disk faults: corruption, failed writes and fsyncs, and a full disk.
 
 use std::{
-    io,
+    assert_matches, io,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
@@ -27,13 +27,13 @@ fn check_poisons(operation: Operation) {
     let error = append(&log, entries(1, 3..6)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Fault, "{error}");
     // The disk works again, but its content is unknown, so the log stays poisoned until a restart.
-    assert!(matches!(*append(&log, entries(1, 3..4)).unwrap_err(), Error::Poisoned { .. }));
-    assert!(matches!(*save_vote(&log, vote(1)).unwrap_err(), Error::Poisoned { .. }));
-    assert!(matches!(*purge(&log, id(1, 1)).unwrap_err(), Error::Poisoned { .. }));
-    assert!(matches!(log.read(0..3, 1000), Err(Error::Poisoned { .. })));
+    assert_matches!(*append(&log, entries(1, 3..4)).unwrap_err(), Error::Poisoned { .. });
+    assert_matches!(*save_vote(&log, vote(1)).unwrap_err(), Error::Poisoned { .. });
+    assert_matches!(*purge(&log, id(1, 1)).unwrap_err(), Error::Poisoned { .. });
+    assert_matches!(log.read(0..3, 1000), Err(Error::Poisoned { .. }));
     // A committed position that cannot be saved any more must not keep the log from closing.
     log.save_committed(id(1, 2));
-    assert!(matches!(log.close(), Err(Error::Poisoned { .. })));
+    assert_matches!(log.close(), Err(Error::Poisoned { .. }));
     let (log, recovered) = reboot(log, &disk, small()).unwrap();
     assert!(next_index(&recovered) >= 3, "what was acknowledged is there");
     assert_eq!(read_all(&log), entries(1, 0..next_index(&recovered)));
@@ -80,8 +80,8 @@ fn a_thread_that_panics_poisons_the_log_and_leaves_nobody_waiting() {
     let error = (1..1000).find_map(|next| append(&log, entries(1, next * 3..next * 3 + 3)).err());
     let error = error.expect("more segments are needed than there are").to_string();
     assert!(error.contains("panicked: for the test"), "{error}");
-    assert!(matches!(*save_vote(&log, vote(1)).unwrap_err(), Error::Poisoned { .. }));
-    assert!(matches!(log.close(), Err(Error::Poisoned { .. })));
+    assert_matches!(*save_vote(&log, vote(1)).unwrap_err(), Error::Poisoned { .. });
+    assert_matches!(log.close(), Err(Error::Poisoned { .. }));
 
     // A panic in a completion callback also poisons the log.
     let log = open_threaded(&SimDisk::new(1), small());
@@ -89,7 +89,7 @@ fn a_thread_that_panics_poisons_the_log_and_leaves_nobody_waiting() {
     // The first vote may share the entries' commit group, and then succeeds.
     let error =
         (1..10).find_map(|term| save_vote(&log, vote(term)).err()).expect("nothing is written any more");
-    assert!(matches!(*error, Error::Poisoned { .. }));
+    assert_matches!(*error, Error::Poisoned { .. });
 
     // The other callbacks of the same commit group still run.
     let log = open_threaded(&SimDisk::new(1), small());
@@ -391,7 +391,7 @@ fn corruption_in_a_running_log_is_reported_to_the_reader() {
     append(&log, entries(1, 0..10)).unwrap();
     assert_eq!(log.read(0..10, 10_000).unwrap(), entries(1, 0..10));
     assert!(disk.corrupt(FIRST_SEGMENT, 600, 1));
-    assert!(matches!(log.read(0..10, 10_000), Err(Error::Corrupt { .. })));
+    assert_matches!(log.read(0..10, 10_000), Err(Error::Corrupt { .. }));
 }
 
 /// The engine still holds the truncated entries under the same indexes.
@@ -423,7 +423,7 @@ fn a_missing_segment_is_reported() {
     let middle = format!("log/{}", names[names.len() - 2]);
     let content = disk.content(&middle).unwrap();
     disk.remove(&middle).unwrap();
-    assert!(matches!(open_sim(&disk, small()), Err(Error::Corrupt { .. })));
+    assert_matches!(open_sim(&disk, small()), Err(Error::Corrupt { .. }));
     disk.put(&middle, &content);
     disk.restart_process();
     open_sim(&disk, small()).unwrap();

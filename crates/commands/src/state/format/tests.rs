@@ -1,5 +1,7 @@
 //! Round trips and corrupt input.
 
+use std::assert_matches;
+
 use proptest::prelude::*;
 use quorate_keyspace::{DbIndex, Seed, Value, Version};
 
@@ -118,12 +120,12 @@ fn requirepass_alone_restores_the_default_user() {
 #[test]
 fn invalid_snapshots_are_rejected() {
     let blocks: Vec<Vec<u8>> = sample().capture().encode().collect();
-    assert!(matches!(State::decode(&blocks[1..]), Err(DecodeError::NoSnapshot)));
-    assert!(matches!(State::decode(&blocks[..0]), Err(DecodeError::NoSnapshot)));
-    assert!(matches!(State::decode(&blocks[..2]), Err(DecodeError::Keyspace(_))));
+    assert_matches!(State::decode(&blocks[1..]), Err(DecodeError::NoSnapshot));
+    assert_matches!(State::decode(&blocks[..0]), Err(DecodeError::NoSnapshot));
+    assert_matches!(State::decode(&blocks[..2]), Err(DecodeError::Keyspace(_)));
     let mut later = blocks;
     later[0][5] = 7;
-    assert!(matches!(State::decode(&later), Err(DecodeError::Version { found: 7 })));
+    assert_matches!(State::decode(&later), Err(DecodeError::Version { found: 7 }));
 }
 
 proptest! {

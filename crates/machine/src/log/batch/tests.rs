@@ -1,5 +1,7 @@
 //! Round trips, format fixtures and corrupt input.
 
+use std::assert_matches;
+
 use quorate_commands::{Ticket, Unblock};
 use quorate_keyspace::{DbIndex, Version};
 
@@ -104,24 +106,22 @@ fn the_first_format_stays_readable() {
 
 #[test]
 fn the_leaders_own_entries_round_trip() {
-    assert!(matches!(EntryData::decode(&tick(TIMESTAMP)), Ok(EntryData::Tick(read)) if read == TIMESTAMP));
-    assert!(
-        matches!(EntryData::decode(&loss_report(TIMESTAMP)), Ok(EntryData::LossReport(read)) if read == TIMESTAMP)
-    );
-    assert!(matches!(EntryData::decode(&check(TIMESTAMP)), Ok(EntryData::Check(read)) if read == TIMESTAMP));
+    assert_matches!(EntryData::decode(&tick(TIMESTAMP)), Ok(EntryData::Tick(read)) if read == TIMESTAMP);
+    assert_matches!(EntryData::decode(&loss_report(TIMESTAMP)), Ok(EntryData::LossReport(read)) if read == TIMESTAMP);
+    assert_matches!(EntryData::decode(&check(TIMESTAMP)), Ok(EntryData::Check(read)) if read == TIMESTAMP);
     let mut requested = requested_check();
     set_timestamp(&mut requested, TIMESTAMP).unwrap();
     assert_eq!(requested.freeze(), check(TIMESTAMP));
     let mut raise = level(7);
     set_timestamp(&mut raise, TIMESTAMP).unwrap();
-    assert!(matches!(EntryData::decode(&raise), Ok(EntryData::Level(read, 7)) if read == TIMESTAMP));
+    assert_matches!(EntryData::decode(&raise), Ok(EntryData::Level(read, 7)) if read == TIMESTAMP);
     let mut silent = node_timeout(ORIGIN);
     set_timestamp(&mut silent, TIMESTAMP).unwrap();
     let Ok(EntryData::NodeTimedOut(read, origin)) = EntryData::decode(&silent) else {
         panic!("a node timeout reads back as one")
     };
     assert_eq!((read, origin), (TIMESTAMP, ORIGIN));
-    assert!(matches!(EntryData::decode(&silent[..40]), Err(DecodeError::Malformed(_))));
+    assert_matches!(EntryData::decode(&silent[..40]), Err(DecodeError::Malformed(_)));
 }
 
 #[test]
@@ -139,5 +139,5 @@ fn corrupt_bytes_are_errors_and_never_panic() {
             assert!(requests.count() <= whole.len());
         }
     }
-    assert!(matches!(set_timestamp(&mut [9; 48], TIMESTAMP), Err(DecodeError::Version(9))));
+    assert_matches!(set_timestamp(&mut [9; 48], TIMESTAMP), Err(DecodeError::Version(9)));
 }

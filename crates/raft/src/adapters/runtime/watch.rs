@@ -209,6 +209,8 @@ impl<T> Drop for Receiver<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use futures_util::FutureExt;
 
     use super::*;
@@ -224,8 +226,8 @@ mod tests {
         drop(second);
         let mut clone = receiver.clone();
         for receiver in [&mut receiver, &mut clone] {
-            assert!(matches!(receiver.changed().now_or_never(), Some(Ok(()))));
-            assert!(matches!(receiver.changed().now_or_never(), Some(Err(_))));
+            assert_matches!(receiver.changed().now_or_never(), Some(Ok(())));
+            assert_matches!(receiver.changed().now_or_never(), Some(Err(_)));
             assert_eq!(*receiver.borrow_watched(), 1);
         }
     }

@@ -1,5 +1,6 @@
 //! Tests of TLS clients, and of clients that connect to the wrong port.
 
+use std::assert_matches;
 use std::path::Path;
 
 use quorate_testkit::{Authority, Valid};
@@ -123,7 +124,7 @@ async fn a_stalled_handshake_does_not_delay_shutdown() {
     let mut stream = secure.connect("localhost").await;
     exchange(&mut stream, b"PING\r\n", b"+PONG\r\n").await;
     secure.served.stop().await;
-    assert!(matches!(within(silent.read(&mut [0; 8])).await, Ok(0) | Err(_)));
+    assert_matches!(within(silent.read(&mut [0; 8])).await, Ok(0) | Err(_));
 }
 
 #[tokio::test]
