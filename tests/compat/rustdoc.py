@@ -12,7 +12,7 @@ Json = dict[str, Any]
 Key = tuple[str, ...]
 
 # The version of rustdoc's format that this was written for.
-FORMAT = 57
+FORMAT = 61
 LIBRARY = "quorate"
 # The crates whose types the library presents as its own.
 OWN_CRATES = (LIBRARY, "quorate_engine", "quorate_recovery")
