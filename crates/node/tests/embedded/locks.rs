@@ -170,6 +170,36 @@ async fn a_call_that_has_missed_its_turn_competes_instead_of_queueing_for_anothe
 }
 
 #[tokio::test]
+async fn a_call_that_has_missed_the_lock_outside_the_queue_too_queues_again() {
+    let site = Site::single().await;
+    let client = site.client();
+    let mut suspended = pin!(client.lock("job", SHORT_TTL / 2));
+    let mut holder = completes(client.lock("job", LONG_TTL)).await.unwrap();
+    for misses in 0..3 {
+        tokio::select! {
+            result = &mut suspended => panic!("it has stopped waiting: {result:?}"),
+            () = until_subscribers(&client, "quorate:lock:job", 1) => {}
+        }
+        if misses < 2 {
+            let token = last_token(&client).await;
+            holder.unlock().await.unwrap();
+            until(async || last_token(&client).await != token).await;
+            holder = completes(client.lock("job", LONG_TTL)).await.unwrap();
+            until_subscribers(&client, "quorate:lock:job", 0).await;
+        }
+    }
+
+    // As the first in the queue, this call would subscribe after one attempt.
+    let mut behind = pin!(client.lock("job", LONG_TTL));
+    assert!(behind.as_mut().now_or_never().is_none());
+    for _ in 0..5 {
+        assert!(client.try_lock("job", LONG_TTL).await.unwrap().is_none());
+    }
+    until_subscribers(&client, "quorate:lock:job", 1).await;
+    site.stop().await;
+}
+
+#[tokio::test]
 async fn a_call_that_is_always_polled_too_late_fails_instead_of_keeping_the_lock() {
     let site = Site::single().await;
     let client = site.client();

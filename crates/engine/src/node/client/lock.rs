@@ -104,7 +104,8 @@ impl Client {
     /// If the holder's process dies, the lock is free after `ttl`. It survives a failover that is shorter than half of `ttl`.
     ///
     /// Dropping the future releases a lock that was acquired for it. While the future is not polled, it keeps the lock from
-    /// others for at most `ttl`. After it has missed its turn in this way, it competes with the first waiter.
+    /// others for at most `ttl`. After it has missed its turn in this way, it competes with the first waiter, and queues
+    /// again if it misses that win too. So under contention, a future that is always polled late may wait indefinitely.
     ///
     /// # Errors
     /// `ttl` is not from 100 ms to 24 hours, or is less than twice the latency of writes or the time between polls of the
@@ -154,10 +155,12 @@ impl Client {
                 }
                 Attempt::Acquired { sent, .. } => {
                     if replied - sent.monotonic < ttl / 2 {
-                        (late_polls, has_missed_turn) = (late_polls + 1, true);
+                        late_polls += 1;
                     } else {
                         slow_writes += 1;
                     }
+                    // A missed turn allows one win outside the queue. With more, late callers could starve the queue.
+                    has_missed_turn ^= contends;
                     // The lock is left with this caller, so the other waiters could not get past it.
                     contends = false;
                 }
