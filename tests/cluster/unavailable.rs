@@ -148,6 +148,35 @@ fn a_node_that_restarts_without_a_quorum_is_loading_and_ends_logins_promptly() {
 }
 
 #[test]
+fn a_closed_client_s_pipeline_ends_at_a_write_that_the_starting_node_has_rejected() {
+    let mut cluster = start_cluster(3, &["--hold-max", "60s"]);
+    cluster.kill_all();
+    cluster.spawn(0);
+    let mut recovering = cluster.client(0);
+    assert!(error_text(&recovering.call(&["RPUSH", "later", "0"]).unwrap()).is_some());
+    let pipeline = |key| [vec!["RPUSH", key, "0"], vec!["WATCH", "w"], vec!["RPUSH", key, "1"]];
+    let [mut open, closed] = ["open", "closed"].map(|key| {
+        let mut client = cluster.client(0);
+        client.send(&pipeline(key).each_ref().map(Vec::as_slice)).unwrap();
+        client
+    });
+    drop(closed);
+    cluster.spawn(1);
+
+    // This client sees the error, so its pipeline continues.
+    let replies: [Value; 3] = std::array::from_fn(|_| open.receive().unwrap());
+    assert_matches!(replies[2], Value::Integer(_));
+    // This one has seen it before it sends more.
+    recovering.send(&[&["RPUSH", "later", "1"], &["WATCH", "w"], &["RPUSH", "later", "2"]]).unwrap();
+    drop(recovering);
+    let mut observer = cluster.client(0);
+    wait_until("the closed connections have ended", || info_number(&mut observer, "connected_clients") == 2);
+    // On a busy machine, the node may have started before the first write.
+    assert_matches!(observer.call(&["LLEN", "closed"]).unwrap(), Value::Integer(0 | 2));
+    assert_eq!(observer.call(&["LLEN", "later"]).unwrap(), Value::Integer(2));
+}
+
+#[test]
 fn connections_that_wait_behind_a_script_take_no_thread_each() {
     const CONNECTIONS: usize = 100;
     const ENDLESS: &str = "while true do end";

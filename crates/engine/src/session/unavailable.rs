@@ -171,6 +171,12 @@ impl<B: Backend> Session<B> {
         self.backend.context().clients.is_closing() && !self.login.is_direct_caller()
     }
 
+    /// Keeps the rest of the pipeline from running if the client leaves without seeing the error.
+    fn note_unavailable(&mut self) {
+        self.output.has_unavailable_error = true;
+        self.client.presence.note_dropped();
+    }
+
     /// Replies to a request that was not admitted.
     pub(super) fn reply_to_rejection(&mut self, args: Args<'_>, rejection: Rejection) -> Step {
         let silent = self.output.take_silent();
@@ -178,7 +184,7 @@ impl<B: Backend> Session<B> {
             Rejection::Error(error) => self.reject(args, &error, silent),
             Rejection::Unavailable(command, text) => {
                 let must_close = self.would_mislead(command, silent);
-                self.output.has_unavailable_error = true;
+                self.note_unavailable();
                 self.reject(args, &Error::text(text), must_close);
                 if must_close {
                     return Step::Close;
@@ -194,7 +200,7 @@ impl<B: Backend> Session<B> {
         let (text, must_close) = match failed {
             Failed::Error(error) => (error.to_string(), false),
             Failed::Unavailable(Failure::Refused(text)) => {
-                self.output.has_unavailable_error = true;
+                self.note_unavailable();
                 (text, self.would_mislead(command, is_silent))
             }
             Failed::Unavailable(Failure::Unknown) => return Flow::Close,
@@ -223,7 +229,7 @@ impl<B: Backend> Session<B> {
         if self.must_disconnect() {
             return Flow::Close;
         }
-        self.output.has_unavailable_error = true;
+        self.note_unavailable();
         let first_silent =
             fallbacks.iter().position(|fallback| matches!(fallback, FallbackReply::Error(_, true)));
         let mut reported = fallbacks;

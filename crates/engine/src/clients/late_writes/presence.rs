@@ -48,6 +48,8 @@ impl Presence {
         state.received = Some(state.left.map_or(age.arrival, |left| left.min(age.arrival)));
         if state.left.is_none() {
             (state.last_input, state.departure.behind_reads) = (Some(now), age.behind_reads);
+            // The client may have seen the error before it sent these requests.
+            state.departure.has_lost_write = false;
         }
     }
 
@@ -78,10 +80,11 @@ impl Presence {
         }
     }
 
-    /// Records that one of the client's writes was dropped.
+    /// Records that the node could not serve one of the client's requests. If the client leaves without sending more, the
+    /// rest of its pipeline is dropped.
     pub(crate) fn note_dropped(&self) {
         let mut state = self.state.lock();
-        state.departure.has_lost_write |= state.left.is_some();
+        state.departure.has_lost_write |= state.left.is_some() || state.received.is_some();
     }
 
     /// Dates the remaining requests from now on.

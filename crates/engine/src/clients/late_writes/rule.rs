@@ -61,7 +61,7 @@ pub(crate) struct Departure {
     pub(super) in_backlog: Duration,
     /// How long its input may have waited behind long reads. As in Redis, that costs a client without replies nothing.
     pub(super) behind_reads: Duration,
-    /// One of its writes was dropped. The rest of its pipeline must not run without that write.
+    /// One of its requests was dropped or rejected in an outage. The rest of its pipeline must not run without it.
     pub(super) has_lost_write: bool,
 }
 
