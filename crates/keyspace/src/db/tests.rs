@@ -206,6 +206,18 @@ fn large_values_are_freed_lazily() {
     assert!(!keyspace.take_garbage().is_empty());
 }
 
+/// Otherwise each of many pipelined overwrites would need new pages.
+#[test]
+fn a_string_becomes_garbage_only_if_freeing_it_returns_pages() {
+    let mut keyspace = keyspace();
+    for (bytes, garbage) in [(1_000_000, 0), (7 << 20, 0), ((7 << 20) + 1, 1), (16 << 20, 1)] {
+        let db = keyspace.db_mut(DB);
+        db.set(b"key", Value::string(&vec![b'x'; bytes]), None, Version(1));
+        db.set(b"key", Value::integer(1), None, Version(2));
+        assert_eq!(keyspace.take_garbage().len(), garbage, "{bytes} bytes");
+    }
+}
+
 /// Memory accounting ignores garbage, so without a bound one entry could allocate any multiple of the memory limit.
 #[test]
 fn temporary_values_do_not_pile_up_as_garbage() {
