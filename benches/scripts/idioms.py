@@ -77,7 +77,8 @@ IDIOMS: dict[str, tuple[int, str, str]] = {
     "unpack": (1500, LIST, "local copy = {unpack(list)}"),
     ".., short": (5000, "", each("local key = 'user:' .. i .. ':name'")),
     ".., accumulate": (500, WORDS, "local s = '' " + each("s = s .. words[i] .. ','")),
-    "string.sub": (5000, TEXT, each("text:sub(i, i + 8)")),
+    # The length varies by repetition. Otherwise, most results at n would still be interned, but only half of those at 4n.
+    "string.sub": (5000, TEXT, each("text:sub(i, i + 8 + _ % 16)")),
     "string.byte, char": (5000, TEXT, each("string.char(text:byte(i))")),
     "string.upper": (5000, TEXT, "text:upper()"),
     "string.reverse": (5000, TEXT, "text:reverse()"),
