@@ -4,7 +4,7 @@ import difflib
 import zlib
 
 from accepted import Output
-from generator import DATABASES, OWNER, Ending, Pipeline, Step
+from generator import DATABASES, OWNER, WORDS, Ending, Pipeline, Step
 from harness import Client, Redis, until
 from harness.production import ProductionCluster
 from harness.users import PASSWORD, USER, recommended_users
@@ -72,6 +72,21 @@ class Comparison:
             else:
                 connection = Connection(node.port)
             return Output(connection.exchange(pipeline.all_steps(), pipeline.ending)), final_data(admin)
+
+
+def colliding_key(cluster: ProductionCluster) -> str | None:
+    """Returns a key of the pipelines that WATCH counts as changed by the deletion of another, while it is missing.
+
+    docs/exact-rules.md describes this difference from Redis. It depends on the cluster's random hash seed.
+    """
+    keys = WORDS["{key}"]
+    with cluster.nodes[0].client() as admin:
+        for key in keys:
+            others = [other for other in keys if other != key]
+            changes = [*(("SET", other, 1) for other in others), ("DEL", *others)]
+            if admin.pipeline([("WATCH", key), *changes, ("MULTI",), ("EXEC",)])[-1] is None:
+                return key
+    return None
 
 
 def reset(admin: Client, pipeline: Pipeline) -> None:
