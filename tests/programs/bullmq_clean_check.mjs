@@ -8,7 +8,7 @@ const BATCH = 10_000;
 const HOUR = 3_600_000;
 
 const queue = new Queue("clean", { prefix: "app", connection: { port: PORTS[0], db: 10, maxRetriesPerRequest: null, ...LOGIN } });
-const redis = await queue.client;
+const redis = await queue.getBackend().client;
 
 // Adding each job would take most of the time, so the others are copies of the first.
 await queue.add("job", {}, { jobId: "job-0" });
@@ -28,9 +28,9 @@ async function timed(what, expected, clean) {
 }
 
 const results = [
-    await timed("one script that finds no old job", 0, () => queue.scripts.cleanJobsInSet("wait", Date.now() - HOUR, 0)),
+    await timed("one script that finds no old job", 0, () => queue.getBackend().cleanJobsByState("wait", Date.now() - HOUR, 0)),
     await timed(`clean of ${BATCH}`, BATCH, () => queue.clean(0, BATCH, "wait")),
-    await timed("one script for the rest", WAITING - BATCH, () => queue.scripts.cleanJobsInSet("wait", Date.now(), 0)),
+    await timed("one script for the rest", WAITING - BATCH, () => queue.getBackend().cleanJobsByState("wait", Date.now(), 0)),
 ];
 expect("waiting jobs at the end", 0, await queue.getWaitingCount());
 expect("keys of jobs", [], await redis.scanStream({ match: queue.toKey("job-*") }).flatMap((keys) => keys).toArray());

@@ -12,7 +12,7 @@ const BULK = 1_000;
 const connection = (number) => ({ port: PORTS[number % 2], db: 9, maxRetriesPerRequest: null, ...LOGIN });
 const queue = new Queue("large", { prefix: "app", connection: connection(0) });
 const flows = new FlowProducer({ prefix: "app", connection: connection(1) });
-const redis = await queue.client;
+const redis = await queue.getBackend().client;
 
 async function add(count, options) {
     for (let added = 0; added < count; added += BULK) {
