@@ -95,6 +95,12 @@ mod tests {
 
     use super::*;
 
+    /// The keyspace's `REUSABLE_STRING_BYTES_MAX` relies on it.
+    #[test]
+    fn allocations_are_large_from_8_mib() {
+        assert_eq!(b"opt.oversize_threshold\0".name().read(), Ok(8_usize << 20));
+    }
+
     /// A single test, because the statistics are process-wide.
     #[test]
     fn allocator_counts_live_memory_and_releases_freed_memory() {

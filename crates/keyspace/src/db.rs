@@ -520,8 +520,7 @@ impl Db {
     /// [`GarbageBin`]. A string that has another owner is left to it: one more reference would make its edits copy.
     fn defer_free(&mut self, value: &Value) {
         if value.is_slow_to_free() && !value.is_shared_string() {
-            let share = || Garbage::Value(value.clone());
-            self.garbage.keep(self.accounted_bytes, value.heap_bytes(), share);
+            self.garbage.keep_value(self.accounted_bytes, value);
         }
     }
 }

@@ -4,10 +4,13 @@
 //! remove any number of large values and keep them all allocated. A value is accepted if the bin is small, or if
 //! garbage and stored data together barely exceed what was stored when the bin was last emptied.
 
+use crate::Value;
 use crate::keyspace::Garbage;
 
 /// The garbage that is always allowed, and the allowed excess over the size stored when the bin was last emptied.
 const SURPLUS_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// jemalloc returns the pages of a longer string to the OS at once, so no write could reuse them.
+const REUSABLE_STRING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct GarbageBin {
@@ -18,6 +21,19 @@ pub(crate) struct GarbageBin {
 }
 
 impl GarbageBin {
+    /// Keeps a reference to a value that is slow to free, given the size still stored.
+    ///
+    /// A string is left to the caller if as much has been allocated since the bin was last emptied. Each of many
+    /// overwrites then reuses the pages of the last one without page faults, and apply frees no more than it allocates.
+    pub(crate) fn keep_value(&mut self, stored_bytes: usize, value: &Value) {
+        let bytes = value.heap_bytes();
+        let is_reusable = matches!(value, Value::String(_)) && bytes <= REUSABLE_STRING_BYTES_MAX;
+        let is_replaced = stored_bytes + self.bytes >= self.before_bytes;
+        if !(is_reusable && is_replaced) {
+            self.keep(stored_bytes, bytes, || Garbage::Value(value.clone()));
+        }
+    }
+
     /// Defers freeing `bytes` of garbage, given the size still stored. If the bound forbids that, it is freed at once.
     pub(crate) fn keep(&mut self, stored_bytes: usize, bytes: usize, garbage: impl FnOnce() -> Garbage) {
         let is_small = self.bytes <= SURPLUS_BYTES_MAX;

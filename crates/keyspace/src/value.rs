@@ -237,8 +237,8 @@ impl Value {
     /// Whether freeing the value could stall apply.
     pub(crate) fn is_slow_to_free(&self) -> bool {
         match self {
-            Value::String(_) => self.heap_bytes() > LAZY_FREE_STRING_BYTES_MIN,
             _ if self.heap_bytes() > LAZY_FREE_BYTES_MIN => true,
+            Value::String(_) => false,
             Value::Hash(hash) => hash.len() > LAZY_FREE_ELEMENTS_MIN,
             Value::Set(set) => set.allocation_count() > LAZY_FREE_ELEMENTS_MIN,
             Value::List(list) => list.allocation_count() > LAZY_FREE_ELEMENTS_MIN,
@@ -250,11 +250,8 @@ impl Value {
 
 /// Values with more elements are freed on another thread.
 const LAZY_FREE_ELEMENTS_MIN: usize = 64;
-/// Collections with more bytes are freed on another thread.
+/// Values with more bytes are freed on another thread.
 const LAZY_FREE_BYTES_MIN: usize = 1024 * 1024;
-/// Longer strings are freed on another thread, because the allocator returns their pages to the OS at once. A shorter
-/// one is cheap to free, and the next write can then reuse its pages without page faults.
-const LAZY_FREE_STRING_BYTES_MIN: usize = 8 * 1024 * 1024;
 
 /// Stands for "never expires". No key is ever stored with this expiry: it is in the past.
 const NEVER: i64 = i64::MIN;

@@ -4,7 +4,6 @@ use std::ops::{Deref, DerefMut};
 
 use super::update_expiry_index;
 use crate::garbage::GarbageBin;
-use crate::keyspace::Garbage;
 use crate::{Blob, CowTree, Entry, Millis, Value};
 
 /// A mutable entry. Dropping it updates the memory accounting and the field expiry index.
@@ -33,7 +32,7 @@ impl EntryMut<'_> {
         if rest.is_slow_to_free() {
             let others_bytes = *self.accounted_bytes - self.before_bytes;
             let stored_bytes = others_bytes + self.entry.accounted_bytes(self.key.len());
-            self.garbage.keep(stored_bytes, rest.heap_bytes(), || Garbage::Value(rest));
+            self.garbage.keep_value(stored_bytes, &rest);
         }
     }
 }

@@ -208,7 +208,7 @@ fn large_values_are_freed_lazily() {
 
 /// Otherwise each of many pipelined overwrites would need new pages.
 #[test]
-fn a_string_becomes_garbage_only_if_freeing_it_returns_pages() {
+fn a_temporary_string_becomes_garbage_only_if_freeing_it_returns_pages() {
     let mut keyspace = keyspace();
     for (bytes, garbage) in [(1_000_000, 0), (7 << 20, 0), ((7 << 20) + 1, 1), (16 << 20, 1)] {
         let db = keyspace.db_mut(DB);
@@ -216,6 +216,38 @@ fn a_string_becomes_garbage_only_if_freeing_it_returns_pages() {
         db.set(b"key", Value::integer(1), None, Version(2));
         assert_eq!(keyspace.take_garbage().len(), garbage, "{bytes} bytes");
     }
+}
+
+/// The system allocator unmaps such strings, so freeing hundreds of them would stall apply.
+#[test]
+fn strings_become_garbage_when_the_data_shrinks() {
+    const KEYS: usize = 8;
+    let long = || Value::string(&vec![b'x'; 2 << 20]);
+    let garbage_after = |change: &dyn Fn(&mut Db, &[u8])| {
+        let mut keyspace = keyspace();
+        let keys = || (0..KEYS).map(|key| key.to_string().into_bytes());
+        for key in keys() {
+            keyspace.db_mut(DB).set(&key, long(), Some(Millis(100)), Version(1));
+        }
+        keyspace.take_garbage();
+        keys().for_each(|key| change(keyspace.db_mut(DB), &key));
+        keyspace.take_garbage().len()
+    };
+    let replace = |db: &mut Db, key: &[u8], value| {
+        db.get_mut(key, Millis(0), Version(2)).expect("it was set").replace(value);
+    };
+    assert_eq!(garbage_after(&|db, key| drop(db.remove(key, Millis(0), Version(2)))), KEYS);
+    assert_eq!(garbage_after(&|db, key| assert!(db.remove_expired(key, Millis(200)))), KEYS);
+    assert_eq!(garbage_after(&|db, key| drop(db.set(key, Value::integer(1), None, Version(2)))), KEYS);
+    assert_eq!(garbage_after(&|db, key| replace(db, key, Value::integer(1))), KEYS);
+
+    assert_eq!(garbage_after(&|db, key| drop(db.set(key, long(), Some(Millis(100)), Version(2)))), 0);
+    assert_eq!(garbage_after(&|db, key| replace(db, key, long())), 0);
+    let remove_and_set = |db: &mut Db, key: &[u8]| {
+        db.remove(key, Millis(0), Version(2));
+        db.set(key, long(), Some(Millis(100)), Version(2));
+    };
+    assert_eq!(garbage_after(&remove_and_set), 2, "until the garbage outweighs one key and its value");
 }
 
 /// Memory accounting ignores garbage, so without a bound one entry could allocate any multiple of the memory limit.

@@ -150,8 +150,8 @@ fn older_feature_levels_count_a_clone_for_the_first_edit() {
 
 #[test]
 fn a_string_that_only_the_journal_holds_becomes_garbage() {
-    let mut keyspace = Keyspace::new(SEED);
-    keyspace.db_mut(DB).set(b"string", Value::string(&vec![b'x'; 16 * MIB]), None, Version(1));
+    let mut keyspace = with_string_as_set();
+    keyspace.take_garbage();
     keyspace.begin_journal(crate::JournalCharge::ByPart);
     keyspace.db_mut(DB).remove(b"string", NOW, Version(2));
     keyspace.commit();
