@@ -248,7 +248,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Free evicted values in the background. Quorate always does.",
+        "Free evicted values in the background. Quorate decides by their size.",
     )
     .compatibility_only(),
     Setting::new(
@@ -256,7 +256,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Free expired values in the background. Quorate always does.",
+        "Free expired values in the background. Quorate decides by their size.",
     )
     .compatibility_only(),
     Setting::new(
@@ -264,7 +264,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Free replaced values in the background. Quorate always does.",
+        "Free replaced values in the background. Quorate decides by their size.",
     )
     .compatibility_only(),
     Setting::new(
@@ -272,7 +272,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Make `DEL` free values in the background. Quorate always does.",
+        "Make `DEL` free values in the background. Quorate decides by their size.",
     )
     .compatibility_only(),
     Setting::new(
@@ -280,7 +280,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Make `FLUSHALL` free values in the background. Quorate always does.",
+        "Make `FLUSHALL` free values in the background. Quorate decides by their size.",
     )
     .compatibility_only(),
     Setting::new(
