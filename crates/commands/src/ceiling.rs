@@ -237,6 +237,14 @@ impl State {
         self.check_growth(bytes).or_else(|_| self.check_buffer(bytes).and(self.check_overdraft(bytes)))
     }
 
+    /// Whether the data fits beside removed values that are not yet freed. Deleting alone never makes this false. The
+    /// garbage differs between nodes, so no result may depend on it.
+    pub(crate) fn fits_beside_garbage(&self, garbage_bytes: usize) -> bool {
+        self.memory.limits.is_none_or(|limits| {
+            self.used_bytes() + garbage_bytes <= limits.smallest.max(limits.before_bytes) + limits.reserve / 2
+        })
+    }
+
     /// Values that a running script deletes stay allocated until it ends, because it may be rolled back.
     fn occupied_bytes(&self) -> usize {
         self.used_bytes() + self.keyspace.journal_bytes() + self.scripts_bytes()

@@ -301,7 +301,7 @@ impl Write<'_> {
             // `databases` may have been lowered since the connection selected it.
             self.state.settings.database(self.db.as_u8().into())?;
         }
-        if !command.is_bounded() {
+        if command.flags.has(Flag::DenyOom) || !command.is_bounded() {
             self.free_garbage_before(command, args);
         }
         match command.route {
@@ -314,11 +314,16 @@ impl Write<'_> {
         }
     }
 
-    /// The memory ceiling counts a removed value as free, although it is only freed after the entry. So a command that
-    /// may allocate much frees it first. Such a command does not run on the consensus thread.
+    /// The memory ceiling counts a removed value as free, although it is only freed after the entry. So a command frees
+    /// it first if the command may allocate much, or if earlier ones of the entry have done so together.
     fn free_garbage_before(&mut self, command: &Command, args: Args<'_>) {
-        if self.state.keyspace.garbage_bytes() > self.state.memory.reserve()
-            && crate::work_bytes(self.state, self.db, command, args) > crate::SHORT_WORK_BYTES_MAX
+        let is_large = || {
+            !command.is_bounded()
+                && crate::work_bytes(self.state, self.db, command, args) > crate::SHORT_WORK_BYTES_MAX
+        };
+        let garbage_bytes = self.state.keyspace.garbage_bytes();
+        if garbage_bytes > self.state.memory.reserve()
+            && (!self.state.fits_beside_garbage(garbage_bytes) || is_large())
         {
             drop(self.state.keyspace.take_garbage());
         }

@@ -3,7 +3,7 @@
 use quorate_commands::{MemoryCeiling, State};
 use quorate_resp::Value;
 
-use crate::node::Node;
+use crate::node::{Node, texts};
 
 const MIB: u64 = 1 << 20;
 
@@ -114,6 +114,63 @@ fn a_script_takes_jobs_from_a_backlog_near_the_ceiling() {
                 "{take}: {}",
                 reply.escape_ascii()
             );
+        }
+    }
+}
+
+/// Requests that store a value under `KEY`, and how many such values make about 32 MiB. None counts as a large command.
+const REFILLS: [(&[&str], usize); 3] = [
+    (&["BITOP NOT KEY string"], 16),
+    (&["COPY string KEY", "SETBIT KEY 0 1"], 16),
+    (&["SUNIONSTORE KEY set"], 128),
+];
+
+fn refill(node: &mut Node, requests: &[&str], keys: usize, mut after_each: impl FnMut(&State)) {
+    for key in 0..keys {
+        for request in requests {
+            let line = request.replace("KEY", &format!("key:{key}"));
+            assert_eq!(node.run(&line).as_error(), None, "{line}");
+            after_each(&node.state);
+        }
+    }
+}
+
+/// Returns a node in the middle of a log entry that has deleted most of its data, and the size of the data before that.
+/// The ceiling for large allocations is `spare_bytes` above that size.
+fn emptied(requests: &[&str], keys: usize, spare_bytes: u64) -> (Node, usize) {
+    let mut node = Node::with(&["SETRANGE string 2000000 x"]);
+    eval(&mut node, "for i = 1, 250 do redis.call('SADD', 'set', string.rep('x', 900) .. i) end");
+    refill(&mut node, requests, keys, |_| ());
+    let used = node.state.used_bytes();
+    node.state.memory = MemoryCeiling::new(&[(used as u64 + spare_bytes + 72 * MIB) / 7 * 8], used);
+    drop(node.state.keyspace.take_garbage());
+    let names = texts(&node.run("KEYS key:*"));
+    node.run(&format!("UNLINK {}", names.join(" ")));
+    assert!(node.state.keyspace.garbage_bytes() > 24 << 20, "{requests:?}");
+    (node, used)
+}
+
+/// The ceiling counts deleted values as free, but the background thread gets them only after the entry.
+#[test]
+fn an_entry_that_deletes_and_refills_does_not_hold_the_data_twice() {
+    for (requests, keys) in REFILLS {
+        let (mut node, before) = emptied(requests, keys, MIB);
+        refill(&mut node, requests, keys, |state| {
+            let held = state.used_bytes() + state.keyspace.garbage_bytes();
+            assert!(held <= before + state.memory.reserve(), "{requests:?}: {held} B, after {before} B");
+        });
+    }
+}
+
+#[test]
+fn deleted_values_are_left_to_the_background_while_the_new_ones_fit() {
+    for (requests, keys) in REFILLS {
+        for (spare_bytes, new_keys) in [(MIB, 1), (64 * MIB, keys)] {
+            let (mut node, _) = emptied(requests, keys, spare_bytes);
+            let garbage = node.state.keyspace.garbage_bytes();
+            refill(&mut node, requests, new_keys, |state| {
+                assert_eq!(state.keyspace.garbage_bytes(), garbage, "{requests:?}, {new_keys} keys");
+            });
         }
     }
 }
