@@ -23,8 +23,8 @@ pub(crate) struct GarbageBin {
 impl GarbageBin {
     /// Keeps a reference to a value that is slow to free, given the size still stored.
     ///
-    /// A string is left to the caller if as much has been allocated since the bin was last emptied. Each of many
-    /// overwrites then reuses the pages of the last one without page faults, and apply frees no more than it allocates.
+    /// A string is left to the caller if as much has been stored since the bin was last emptied. Each of many
+    /// overwrites then reuses the pages of the last one without page faults, whereas a mass deletion stalls nothing.
     pub(crate) fn keep_value(&mut self, stored_bytes: usize, value: &Value) {
         let bytes = value.heap_bytes();
         let is_reusable = matches!(value, Value::String(_)) && bytes <= REUSABLE_STRING_BYTES_MAX;
