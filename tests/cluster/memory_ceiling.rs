@@ -11,8 +11,8 @@ use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, wait_until};
 
 use crate::{
-    call_line, path_text, prepare_cluster, reported, run_at, run_restore, start_cluster, wait_for,
-    wait_until_info,
+    call_line, info_number, path_text, prepare_cluster, reported, run_at, run_restore, start_cluster,
+    wait_for, wait_until_info,
 };
 
 const MIB: u64 = 1 << 20;
@@ -301,4 +301,29 @@ fn bits_at_high_offsets_cost_no_election() {
         cluster.client(node).integer(&["INCR", "applied"]);
     }
     assert_eq!(term(&cluster), before);
+}
+
+/// Otherwise a reload after `FLUSHALL` would be rejected, and a cache would evict its new keys.
+#[test]
+fn the_pages_of_deleted_data_do_not_lower_the_ceiling() {
+    let cluster = capped(1);
+    let mut client = cluster.client(0);
+    wait_for_full_ceiling(&mut client);
+    call_line(&mut client, &format!("SETRANGE zeros {} x", MIB - 1));
+    let mebibytes = |client: &mut Client, name: &str| info_number(client, name) >> 20;
+    // Enough to set the ceiling, but too little for memory pressure.
+    let mut keys = 0;
+    while cluster.peak_memory_bytes(0) < 195 * MIB && keys < 120 {
+        after_pressure(|| call_line(&mut client, &format!("BITOP NOT key{keys} zeros")));
+        keys += 1;
+    }
+    let data = mebibytes(&mut client, "used_memory");
+    let half_released = (cluster.peak_memory_bytes(0) / MIB) as i64 - keys / 2;
+    wait_until("a recent measurement", || mebibytes(&mut client, "used_memory_rss") > half_released);
+    call_line(&mut client, "FLUSHALL");
+    wait_until("the release of the pages", || {
+        let ceiling = mebibytes(&mut client, "quorate_memory_ceiling");
+        assert!(ceiling >= data, "a ceiling of {ceiling} MiB, after {data} MiB of data");
+        mebibytes(&mut client, "used_memory_rss") < half_released
+    });
 }

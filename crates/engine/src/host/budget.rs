@@ -62,6 +62,18 @@ impl Budget {
         self.limit_bytes - self.limit_bytes / 10
     }
 
+    /// Whether this use is high enough to set the ceiling.
+    fn is_near_pressure(self, used_bytes: usize) -> bool {
+        self.pressure_bytes().saturating_sub(used_bytes) < self.limit_bytes / 4
+    }
+
+    /// Whether the allocator's freed pages, which are part of `used_bytes`, have to be released so that they do not count
+    /// as [`Pressure`]. Releasing them at every measurement would cost page faults under steady load.
+    pub(crate) fn needs_release(self, used_bytes: usize, freed_bytes: usize) -> bool {
+        used_bytes + self.step_bytes() >= self.pressure_bytes()
+            || (self.is_near_pressure(used_bytes) && freed_bytes > self.limit_bytes / 16)
+    }
+
     /// What a lasting use of `used_bytes` leaves for client buffers and snapshot copies.
     pub(crate) fn headroom_bytes(self, used_bytes: usize) -> usize {
         self.pause_bytes().saturating_sub(used_bytes)
@@ -111,7 +123,7 @@ impl Pressure {
         let Some(excess) = used_bytes.checked_sub(budget.pressure_bytes()) else {
             self.above = None;
             let left = budget.pressure_bytes() - used_bytes;
-            return (left < budget.limit_bytes / 4).then(|| data_bytes + left);
+            return budget.is_near_pressure(used_bytes).then(|| data_bytes + left);
         };
         if self.is_embedded && self.above.is_none() {
             self.kept_bytes = (data_bytes + budget.step_bytes()).min(budget.limit_bytes / 10);
@@ -154,6 +166,15 @@ mod tests {
     fn further_growth_lowers_the_ceiling_again_and_relief_raises_it() {
         let ceilings = data_max_mib(&[(900, 1172), (400, 1202), (370, 1000), (370, 500)]);
         assert_eq!(ceilings, [Some(870), Some(370), Some(522), None]);
+    }
+
+    #[test]
+    fn freed_pages_are_released_at_the_limit_and_after_a_large_deletion() {
+        let needs_release =
+            |used: usize, freed: usize| Budget::of(Some(1280 << 20)).needs_release(used * MIB, freed * MIB);
+        assert!(needs_release(1145, 0) && needs_release(1000, 900));
+        assert!(!needs_release(1000, 50), "steady load");
+        assert!(!needs_release(700, 600), "too little to set the ceiling");
     }
 
     #[test]

@@ -44,6 +44,8 @@ pub(super) async fn run(part: Arc<Memory>, stop: CancellationToken) {
 #[derive(Debug, Default)]
 struct Monitor {
     pressure: Pressure,
+    /// What the allocator held outside its active pages after the last release: its metadata.
+    unreleased_bytes: u64,
     /// The latest measurements of the use beyond the data, without buffers and snapshot copies.
     overheads: VecDeque<usize>,
     /// How many measurements in a row may count towards memory pressure.
@@ -83,9 +85,16 @@ impl Monitor {
         let mut usage = memory::tightest_usage(setting);
         measured.limit_bytes.store(usage.max, Relaxed);
         let budget = memory.budget();
-        if usage.used as usize + budget.step_bytes() >= budget.pressure_bytes() {
-            // Unused pages must not count as pressure.
+        let inactive_bytes = || {
+            memory
+                .allocator_stats()
+                .map_or(0, |stats| stats.resident_bytes.saturating_sub(stats.active_bytes))
+        };
+        let freed_bytes = inactive_bytes().saturating_sub(self.unreleased_bytes);
+        if budget.needs_release(usage.used as usize, freed_bytes as usize) {
             context.release_memory();
+            // Anything beyond this has been freed meanwhile.
+            self.unreleased_bytes = inactive_bytes().min(usage.max / 16);
             usage = memory::tightest_usage(setting);
         }
         let (resident, had_captures) = (process::resident_bytes(), memory.captures.get() > 0);
