@@ -122,6 +122,8 @@ def store(load: Load, rounds: int):
             delete_most_keys(load)
             write_again(load)
     check_at_rest(load, "store")
+    with step(load, "store: one pipeline deletes and rebuilds all data"):
+        rebuild_in_one_pipeline(load)
 
 
 def restart(load: Load) -> None:
@@ -163,6 +165,23 @@ def write_again(load: Load):
     names, numbers = load.new_keys(size, load.limit // 8)
     batch = load.sets(names, size)
     load.until("the store to accept an eighth of the limit after the deletions", lambda: not load.send(batch, numbers))
+
+
+def rebuild_in_one_pipeline(load: Load) -> None:
+    """The requests are small, so one log entry holds many. The old and the new values do not fit together."""
+    size = 1_000_000
+    names = [f"rebuilt:{index}" for index in range(load.limit // size)]
+    builds = [("BITOP", "NOT", name, "source") for name in names]
+    load.call("FLUSHALL")
+    load.until("room for the source", lambda: not load.send(Batch([("SETRANGE", "source", size - 1, "x")]), [0]))
+
+    def is_full_after(*commands: tuple) -> bool:
+        load.send(Batch(commands), [0], connections=1)
+        return load.call("EXISTS", *names) >= len(names) * 2 // 5
+
+    load.until("a store with data of at least 40 % of the limit", lambda: is_full_after(*builds))
+    is_rebuilt = is_full_after(("DEL", *names), *builds)
+    load.watcher.require(is_rebuilt, "the pipeline has rebuilt less than 40 % of the limit")
 
 
 def check_at_rest(load: Load, phase: str):
