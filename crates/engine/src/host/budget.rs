@@ -68,10 +68,11 @@ impl Budget {
     }
 
     /// Whether the allocator's freed pages, which are part of `used_bytes`, have to be released so that they do not count
-    /// as [`Pressure`]. Releasing them at every measurement would cost page faults under steady load.
+    /// as [`Pressure`]. Releasing them costs page faults, so they stay while the ceiling leaves room to fill them again.
     pub(crate) fn needs_release(self, used_bytes: usize, freed_bytes: usize) -> bool {
-        used_bytes + self.step_bytes() >= self.pressure_bytes()
-            || (self.is_near_pressure(used_bytes) && freed_bytes > self.limit_bytes / 16)
+        let left = self.pressure_bytes().saturating_sub(used_bytes);
+        left <= self.step_bytes()
+            || (self.is_near_pressure(used_bytes) && freed_bytes > left.max(self.limit_bytes / 16))
     }
 
     /// What a lasting use of `used_bytes` leaves for client buffers and snapshot copies.
@@ -173,7 +174,11 @@ mod tests {
         let needs_release =
             |used: usize, freed: usize| Budget::of(Some(1280 << 20)).needs_release(used * MIB, freed * MIB);
         assert!(needs_release(1145, 0) && needs_release(1000, 900));
-        assert!(!needs_release(1000, 50), "steady load");
+        assert!(!needs_release(1000, 50) && !needs_release(1100, 60), "steady load");
+        assert!(
+            !needs_release(950, 190) && needs_release(950, 210),
+            "a burst that fits again in what is left"
+        );
         assert!(!needs_release(700, 600), "too little to set the ceiling");
     }
 
