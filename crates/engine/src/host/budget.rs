@@ -18,6 +18,11 @@
 //!
 //! Scripts run on all nodes, so their share follows from the ceiling. See `docs/decisions/0030-memory-ceiling.md`.
 
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+/// How long jemalloc keeps freed pages.
+const FREED_PAGES_DECAY: Duration = Duration::from_secs(10);
 /// Clients always get this much, so that a full node still serves them.
 const CLIENTS_BYTES_MIN: usize = 8 << 20;
 /// The least margin. It absorbs what is allocated between two measurements.
@@ -68,11 +73,10 @@ impl Budget {
     }
 
     /// Whether the allocator's freed pages, which are part of `used_bytes`, have to be released so that they do not count
-    /// as [`Pressure`]. Releasing them costs page faults, so they stay while the ceiling leaves room to fill them again.
-    pub(crate) fn needs_release(self, used_bytes: usize, freed_bytes: usize) -> bool {
+    /// as [`Pressure`]. Releasing them costs page faults, so they stay while the ceiling has room for the deleted data.
+    pub(crate) fn needs_release(self, used_bytes: usize, deleted_bytes: usize) -> bool {
         let left = self.pressure_bytes().saturating_sub(used_bytes);
-        left <= self.step_bytes()
-            || (self.is_near_pressure(used_bytes) && freed_bytes > left.max(self.limit_bytes / 16))
+        self.is_near_pressure(used_bytes) && left <= deleted_bytes.max(self.step_bytes())
     }
 
     /// What a lasting use of `used_bytes` leaves for client buffers and snapshot copies.
@@ -95,6 +99,22 @@ impl Budget {
     /// A smaller amount is not worth a report, a pause or an eviction.
     pub(crate) fn step_bytes(self) -> usize {
         self.limit_bytes / 128
+    }
+}
+
+/// Tracks how much the data has shrunk so recently that its pages may still be resident.
+#[derive(Debug, Default)]
+pub(crate) struct RecentDeletions {
+    /// The recent sizes of the data that no later size has reached, oldest and largest first.
+    peaks: VecDeque<(Instant, usize)>,
+}
+
+impl RecentDeletions {
+    /// Takes a measurement, and returns how far it is below the recent peak.
+    pub(crate) fn update(&mut self, now: Instant, data_bytes: usize) -> usize {
+        self.peaks.retain(|&(at, bytes)| bytes > data_bytes && now - at < FREED_PAGES_DECAY);
+        self.peaks.push_back((now, data_bytes));
+        self.peaks[0].1 - data_bytes
     }
 }
 
@@ -171,15 +191,24 @@ mod tests {
 
     #[test]
     fn freed_pages_are_released_at_the_limit_and_after_a_large_deletion() {
-        let needs_release =
-            |used: usize, freed: usize| Budget::of(Some(1280 << 20)).needs_release(used * MIB, freed * MIB);
-        assert!(needs_release(1145, 0) && needs_release(1000, 900));
-        assert!(!needs_release(1000, 50) && !needs_release(1100, 60), "steady load");
+        let needs_release = |used: usize, deleted: usize| {
+            Budget::of(Some(1280 << 20)).needs_release(used * MIB, deleted * MIB)
+        };
+        assert!(needs_release(1145, 0) && needs_release(1000, 900) && needs_release(1100, 60));
+        assert!(!needs_release(1100, 0), "overwrites and client buffers");
         assert!(
             !needs_release(950, 190) && needs_release(950, 210),
-            "a burst that fits again in what is left"
+            "a deletion that fits again in what is left"
         );
         assert!(!needs_release(700, 600), "too little to set the ceiling");
+    }
+
+    #[test]
+    fn a_deletion_counts_until_the_data_returns_or_its_pages_have_decayed() {
+        let (mut deletions, start) = (RecentDeletions::default(), Instant::now());
+        let deleted = [(0, 340), (1, 340), (2, 100), (3, 335), (10, 0), (12, 0), (13, 20)]
+            .map(|(second, data)| deletions.update(start + Duration::from_secs(second), data));
+        assert_eq!(deleted, [0, 0, 240, 5, 340, 335, 0]);
     }
 
     #[test]

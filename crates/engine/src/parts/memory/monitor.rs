@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Memory;
 use crate::apply::compaction::Urgency;
-use crate::host::budget::Pressure;
+use crate::host::budget::{Pressure, RecentDeletions};
 use crate::host::{memory, process};
 use crate::parts::Stage;
 
@@ -44,8 +44,7 @@ pub(super) async fn run(part: Arc<Memory>, stop: CancellationToken) {
 #[derive(Debug, Default)]
 struct Monitor {
     pressure: Pressure,
-    /// What the allocator held outside its active pages after the last release: its metadata.
-    unreleased_bytes: u64,
+    deletions: RecentDeletions,
     /// The latest measurements of the use beyond the data, without buffers and snapshot copies.
     overheads: VecDeque<usize>,
     /// How many measurements in a row may count towards memory pressure.
@@ -85,16 +84,9 @@ impl Monitor {
         let mut usage = memory::tightest_usage(setting);
         measured.limit_bytes.store(usage.max, Relaxed);
         let budget = memory.budget();
-        let inactive_bytes = || {
-            memory
-                .allocator_stats()
-                .map_or(0, |stats| stats.resident_bytes.saturating_sub(stats.active_bytes))
-        };
-        let freed_bytes = inactive_bytes().saturating_sub(self.unreleased_bytes);
-        if budget.needs_release(usage.used as usize, freed_bytes as usize) {
+        let deleted_bytes = self.deletions.update(Instant::now(), memory.stored_bytes());
+        if budget.needs_release(usage.used as usize, deleted_bytes) {
             context.release_memory();
-            // Anything beyond this has been freed meanwhile.
-            self.unreleased_bytes = inactive_bytes().min(usage.max / 16);
             usage = memory::tightest_usage(setting);
         }
         let (resident, had_captures) = (process::resident_bytes(), memory.captures.get() > 0);
