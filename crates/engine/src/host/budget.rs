@@ -21,6 +21,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+/// Memory use counts as lasting once this many measurements in a row have seen it.
+pub(crate) const LASTING_SAMPLES: usize = 3;
 /// How long jemalloc keeps freed pages.
 const FREED_PAGES_DECAY: Duration = Duration::from_secs(10);
 /// Clients always get this much, so that a full node still serves them.
@@ -102,19 +104,36 @@ impl Budget {
     }
 }
 
+/// The latest measurements of an amount of memory.
+#[derive(Debug, Default)]
+pub(crate) struct Lasting {
+    samples: VecDeque<usize>,
+}
+
+impl Lasting {
+    /// Takes a measurement, and returns the least of the last [`LASTING_SAMPLES`].
+    pub(crate) fn update(&mut self, bytes: usize) -> usize {
+        self.samples.truncate(LASTING_SAMPLES - 1);
+        self.samples.push_front(bytes);
+        self.samples.iter().copied().fold(bytes, usize::min)
+    }
+}
+
 /// Tracks how much the data has shrunk so recently that its pages may still be resident.
 #[derive(Debug, Default)]
 pub(crate) struct RecentDeletions {
     /// The recent sizes of the data that no later size has reached, oldest and largest first.
     peaks: VecDeque<(Instant, usize)>,
+    /// Freed pages lower the ceiling only once they are lasting use, so a job that soon rebuilds its data keeps them.
+    deleted: Lasting,
 }
 
 impl RecentDeletions {
-    /// Takes a measurement, and returns how far it is below the recent peak.
+    /// Takes a measurement, and returns how far the data has stayed below its recent peak.
     pub(crate) fn update(&mut self, now: Instant, data_bytes: usize) -> usize {
         self.peaks.retain(|&(at, bytes)| bytes > data_bytes && now - at < FREED_PAGES_DECAY);
         self.peaks.push_back((now, data_bytes));
-        self.peaks[0].1 - data_bytes
+        self.deleted.update(self.peaks[0].1 - data_bytes)
     }
 }
 
@@ -203,12 +222,22 @@ mod tests {
         assert!(!needs_release(700, 600), "too little to set the ceiling");
     }
 
+    /// The deleted bytes after each of these measurements, which are one second apart.
+    fn deleted(data: &[usize]) -> Vec<usize> {
+        let (mut deletions, start) = (RecentDeletions::default(), Instant::now());
+        let update = |(second, data)| deletions.update(start + Duration::from_secs(second), data);
+        (0..).zip(data.iter().copied()).map(update).collect()
+    }
+
     #[test]
     fn a_deletion_counts_until_the_data_returns_or_its_pages_have_decayed() {
-        let (mut deletions, start) = (RecentDeletions::default(), Instant::now());
-        let deleted = [(0, 340), (1, 340), (2, 100), (3, 335), (10, 0), (12, 0), (13, 20)]
-            .map(|(second, data)| deletions.update(start + Duration::from_secs(second), data));
-        assert_eq!(deleted, [0, 0, 240, 5, 340, 335, 0]);
+        assert_eq!(deleted(&[340, 100, 100, 100, 335, 340]), [0, 0, 0, 240, 5, 0]);
+        assert_eq!(deleted(&[340, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0])[8..], [340, 340, 0]);
+    }
+
+    #[test]
+    fn data_that_is_rebuilt_before_its_pages_count_as_lasting_use_is_not_deleted() {
+        assert_eq!(deleted(&[355, 285, 285, 355, 285, 285, 355]), [0; 7]);
     }
 
     #[test]

@@ -5,7 +5,6 @@
 //! Invariant: memory pressure follows only from measurements of a node that has caught up, and during which no snapshot
 //! was being loaded. Loaded data is not accounted until it is complete, so it would count as overhead.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -14,15 +13,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::Memory;
 use crate::apply::compaction::Urgency;
-use crate::host::budget::{Pressure, RecentDeletions};
+use crate::host::budget::{LASTING_SAMPLES, Lasting, Pressure, RecentDeletions};
 use crate::host::{memory, process};
 use crate::parts::Stage;
 
 /// How often a node that uses more than half of its limit measures.
 const NEAR_INTERVAL: Duration = Duration::from_millis(100);
 const FAR_INTERVAL: Duration = Duration::from_secs(1);
-/// Memory use counts as lasting once this many measurements in a row have seen it.
-const LASTING_SAMPLES: usize = 3;
 /// A node is quiet while it applies fewer writes per second.
 const QUIET_WRITES_MAX: f64 = 1000.0;
 
@@ -45,8 +42,8 @@ pub(super) async fn run(part: Arc<Memory>, stop: CancellationToken) {
 struct Monitor {
     pressure: Pressure,
     deletions: RecentDeletions,
-    /// The latest measurements of the use beyond the data, without buffers and snapshot copies.
-    overheads: VecDeque<usize>,
+    /// The use beyond the data, without buffers and snapshot copies.
+    overhead: Lasting,
     /// How many measurements in a row may count towards memory pressure.
     settled_samples: usize,
     /// The number of applied writes at the last round.
@@ -109,13 +106,9 @@ impl Monitor {
         }
         let buffers = parts.clients.saturating_sub(context.clients.memory.connections_bytes() as u64);
         let (stored, passing) = (memory.stored_bytes(), buffers + parts.log_backlog + parts.snapshot_copies);
-        if self.overheads.len() == LASTING_SAMPLES {
-            self.overheads.pop_front();
-        }
         // An upload starts whatever else is in memory, so its memory is reserved.
         let lasting = usage.used.saturating_sub(passing) as usize + memory.archiver_reserve_bytes();
-        self.overheads.push_back(lasting.saturating_sub(stored));
-        let overhead = self.overheads.iter().copied().min().unwrap_or(0);
+        let overhead = self.overhead.update(lasting.saturating_sub(stored));
         measured.overhead_bytes.store(overhead, Relaxed);
         self.settled_samples = match part.lifecycle.stage() {
             Stage::Configuring | Stage::Serving => self.settled_samples.saturating_add(1),
