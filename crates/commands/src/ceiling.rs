@@ -245,6 +245,14 @@ impl State {
         })
     }
 
+    /// Whether this entry has changed the size of the data by more than a node may allocate without measuring its
+    /// memory. The ceiling alone does not protect it then, because the pages of deleted data may still be resident.
+    pub(crate) fn has_changed_much(&self) -> bool {
+        self.memory
+            .limits
+            .is_some_and(|limits| self.used_bytes().abs_diff(limits.before_bytes) > limits.reserve / 4)
+    }
+
     /// Values that a running script deletes stay allocated until it ends, because it may be rolled back.
     fn occupied_bytes(&self) -> usize {
         self.used_bytes() + self.keyspace.journal_bytes() + self.scripts_bytes()

@@ -319,7 +319,8 @@ impl Write<'_> {
     fn free_garbage_before(&mut self, command: &Command, args: Args<'_>) {
         let is_large = || {
             !command.is_bounded()
-                && crate::work_bytes(self.state, self.db, command, args) > crate::SHORT_WORK_BYTES_MAX
+                && crate::work_estimate::own_work_bytes(self.state, self.db, command, args)
+                    > crate::SHORT_WORK_BYTES_MAX
         };
         let garbage_bytes = self.state.keyspace.garbage_bytes();
         if garbage_bytes > self.state.memory.reserve()

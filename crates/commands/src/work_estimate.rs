@@ -5,12 +5,12 @@
 //! otherwise the whole values.
 //!
 //! Invariant: the estimate changes no result, so it may differ between nodes and versions.
-//! Called by: the apply task, to choose a thread; reads; script trials and dry runs, to give up early.
+//! Called by: the apply task, to choose a thread and to measure its memory; reads; script trials and dry runs, to give up early.
 
 use quorate_keyspace::{DbIndex, Value};
 
 use crate::key_search::all_keys;
-use crate::{Args, Command, Group, State, Work};
+use crate::{Args, Command, Flag, Group, State, Work};
 
 /// Requests that together pass over at most this many bytes take a few milliseconds.
 pub const SHORT_WORK_BYTES_MAX: usize = 4 << 20;
@@ -24,7 +24,16 @@ const ELEMENT_FACTOR: usize = 6;
 const PATTERN_BYTES_PER_VISIT: usize = 32;
 
 /// Returns an upper estimate of the bytes that a request processes, or `usize::MAX` if they are unbounded.
+///
+/// Many short commands can together store far more than their entry holds. Once an entry has changed much, each of them
+/// may therefore have to wait for memory, as a large command does.
 pub fn work_bytes(state: &State, db: DbIndex, command: &Command, args: Args<'_>) -> usize {
+    let may_wait = !command.is_bounded() && command.flags.has(Flag::DenyOom) && state.has_changed_much();
+    if may_wait { usize::MAX } else { own_work_bytes(state, db, command, args) }
+}
+
+/// Like [`work_bytes`], whatever the earlier requests of the entry have done.
+pub(crate) fn own_work_bytes(state: &State, db: DbIndex, command: &Command, args: Args<'_>) -> usize {
     let is_on_data = !matches!(command.group, Group::Scripting | Group::Server | Group::Connection);
     if !is_on_data || matches!(command.cost.work, Work::Constant | Work::Pairs | Work::Sorting) {
         return usize::MAX;

@@ -1,6 +1,7 @@
 //! Commands that build a value from others are checked against the memory ceiling, in the same way on every node.
 
-use quorate_commands::{MemoryCeiling, State};
+use quorate_commands::{Args, MemoryCeiling, SHORT_WORK_BYTES_MAX, State, resolve, work_bytes};
+use quorate_keyspace::DbIndex;
 use quorate_resp::Value;
 
 use crate::node::{Node, texts};
@@ -173,4 +174,51 @@ fn deleted_values_are_left_to_the_background_while_the_new_ones_fit() {
             });
         }
     }
+}
+
+/// The node measures its memory before an entry, and within it only around large commands. The pages of deleted data may
+/// still be resident, so what the ceiling allows does not have to fit.
+#[test]
+fn an_entry_stores_little_between_commands_that_count_as_large() {
+    let gaps: (&[&str], usize) = (&["SETRANGE KEY 500000 x", "SETRANGE KEY 1000000 x"], 32);
+    for (requests, keys) in REFILLS.into_iter().chain([gaps]) {
+        for is_deleted_earlier in [false, true] {
+            let (mut node, before) = emptied(requests, keys, MIB);
+            if is_deleted_earlier {
+                let limit = (before as u64 + 73 * MIB) / 7 * 8;
+                node.state.memory = MemoryCeiling::new(&[limit], node.state.used_bytes());
+            }
+            let last = requests.last().unwrap().replace("KEY", "next");
+            let mut measured = node.state.used_bytes();
+            refill(&mut node, requests, keys, |state| {
+                if is_large(state, &last) {
+                    measured = state.used_bytes();
+                }
+                let grown = state.used_bytes() - measured;
+                assert!(grown <= state.memory.reserve(), "{requests:?}: {grown} B without a measurement");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_command_is_not_large_after_a_small_change_or_if_its_request_bounds_what_it_stores() {
+    let mut node = Node::with(&["SETRANGE string 1000000 x"]);
+    node.state.memory = MemoryCeiling::new(&[1024 * MIB], node.state.used_bytes());
+    refill(&mut node, &["BITOP NOT KEY string"], 8, |state| {
+        assert!(!is_large(state, "BITOP NOT other string"))
+    });
+    refill(&mut node, &["BITOP NOT KEY string"], 32, |_| ());
+    assert!(is_large(&node.state, "BITOP NOT other string"));
+    for line in ["SET other value", "HSET hash field value", "BITCOUNT string", "LTRIM list 0 1"] {
+        assert!(!is_large(&node.state, line), "{line}");
+    }
+}
+
+/// Whether apply treats this request as a large command.
+fn is_large(state: &State, line: &str) -> bool {
+    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    let args = Args::new(&args);
+    let command = resolve(args).unwrap();
+    !command.is_bounded() && work_bytes(state, DbIndex::default(), command, args) > SHORT_WORK_BYTES_MAX
 }
