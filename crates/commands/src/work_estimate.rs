@@ -5,7 +5,8 @@
 //! otherwise the whole values.
 //!
 //! Invariant: the estimate changes no result, so it may differ between nodes and versions.
-//! Called by: the apply task, to choose a thread and to measure its memory; reads; script trials and dry runs, to give up early.
+//! Called by: the apply task, to choose a thread and to measure its memory; reads; script trials and dry runs, to give up
+//! early.
 
 use quorate_keyspace::{DbIndex, Value};
 
@@ -25,10 +26,11 @@ const PATTERN_BYTES_PER_VISIT: usize = 32;
 
 /// Returns an upper estimate of the bytes that a request processes, or `usize::MAX` if they are unbounded.
 ///
-/// Many short commands can together store far more than their entry holds. Once an entry has changed much, each of them
-/// may therefore have to wait for memory, as a large command does.
+/// Many short commands can together store far more than their entry holds. Once an entry has changed much, those that
+/// store whole values may therefore have to wait for memory, as a large command does. [`later_work_bytes`] has already
+/// moved a transaction with such a command off the consensus thread.
 pub fn work_bytes(state: &State, db: DbIndex, command: &Command, args: Args<'_>) -> usize {
-    let may_wait = !command.is_bounded() && command.flags.has(Flag::DenyOom) && state.has_changed_much();
+    let may_wait = always_visits_all(command) && command.flags.has(Flag::DenyOom) && state.has_changed_much();
     if may_wait { usize::MAX } else { own_work_bytes(state, db, command, args) }
 }
 
@@ -70,14 +72,19 @@ pub(crate) fn own_work_bytes(state: &State, db: DbIndex, command: &Command, args
 /// Like [`work_bytes`], for a request that follows writes which `state` does not show yet. They may put a value of any
 /// size under its keys.
 pub fn later_work_bytes(state: &State, db: DbIndex, command: &Command, args: Args<'_>) -> usize {
-    let visits_all = !command.is_bounded() && command.cost.short_if.is_none();
-    if visits_all { usize::MAX } else { work_bytes(state, db, command, args) }
+    if always_visits_all(command) { usize::MAX } else { work_bytes(state, db, command, args) }
 }
 
-/// Returns how far a request may write into the string at its key without filling a long gap.
+fn always_visits_all(command: &Command) -> bool {
+    !command.is_bounded() && command.cost.short_if.is_none()
+}
+
+/// Returns how far a request may write into the string at its key without filling a long gap. Shorter gaps add up, so
+/// they count too once an entry has changed much.
 pub(crate) fn near_bytes_max(state: &State, db: DbIndex, args: Args<'_>) -> i64 {
     let string = state.keyspace.db(db).stored(&args[1]).and_then(|entry| entry.value().as_string());
-    (string.map_or(0, |string| string.len()) + SHORT_WORK_BYTES_MAX / 8) as i64
+    let gap_bytes = if state.has_changed_much() { NEGLIGIBLE_BYTES } else { SHORT_WORK_BYTES_MAX / 8 };
+    (string.map_or(0, |string| string.len()) + gap_bytes) as i64
 }
 
 /// For commands whose second argument is an optional count of elements. A negative one may repeat the largest element.

@@ -181,17 +181,17 @@ fn deleted_values_are_left_to_the_background_while_the_new_ones_fit() {
 #[test]
 fn an_entry_stores_little_between_commands_that_count_as_large() {
     let gaps: (&[&str], usize) = (&["SETRANGE KEY 500000 x", "SETRANGE KEY 1000000 x"], 32);
-    for (requests, keys) in REFILLS.into_iter().chain([gaps]) {
+    for (requests, keys) in [REFILLS[0], REFILLS[2], gaps] {
         for is_deleted_earlier in [false, true] {
             let (mut node, before) = emptied(requests, keys, MIB);
             if is_deleted_earlier {
                 let limit = (before as u64 + 73 * MIB) / 7 * 8;
                 node.state.memory = MemoryCeiling::new(&[limit], node.state.used_bytes());
             }
-            let last = requests.last().unwrap().replace("KEY", "next");
+            let next = requests[0].replace("KEY", "next");
             let mut measured = node.state.used_bytes();
             refill(&mut node, requests, keys, |state| {
-                if is_large(state, &last) {
+                if is_large(state, &next) {
                     measured = state.used_bytes();
                 }
                 let grown = state.used_bytes() - measured;
@@ -213,6 +213,19 @@ fn a_command_is_not_large_after_a_small_change_or_if_its_request_bounds_what_it_
     for line in ["SET other value", "HSET hash field value", "BITCOUNT string", "LTRIM list 0 1"] {
         assert!(!is_large(&node.state, line), "{line}");
     }
+}
+
+/// A transaction's thread is chosen at its start, and these commands leave it on the consensus thread.
+#[test]
+fn an_append_does_not_wait_for_memory_after_a_large_deletion() {
+    let (mut node, _) = emptied(REFILLS[0].0, REFILLS[0].1, MIB);
+    node.run("SETBIT bitmap 4000000 1");
+    for line in
+        ["APPEND log x", "XADD stream MAXLEN 10 * f v", "SETBIT bitmap 4000100 1", "SETRANGE new 1000 x"]
+    {
+        assert!(!is_large(&node.state, line), "{line}");
+    }
+    assert!(is_large(&node.state, "SETBIT new 4000000 1"));
 }
 
 /// Whether apply treats this request as a large command.
