@@ -21,7 +21,7 @@ CHANGES = (
     ("0", "first:string:embstr", "string", ("APPEND", "first:string:embstr", "!")),
     ("0", "first:string:int", "string", ("INCR", "first:string:int")),
     ("0", "first:string:of-several-blocks", "string", ("SETRANGE", "first:string:of-several-blocks", 149_999, "!")),
-    # Its name in the sets of 0.3.0 to 0.6.0.
+    # Its name in the sets of 0.3.0 to 0.7.0.
     ("0", "first:string:100k", "string", ("SETRANGE", "first:string:100k", 99_999, "!")),
     ("0", "first:string:expires", "string", ("PERSIST", "first:string:expires")),
     # The bytes stay, and are kept in another way.
