@@ -303,7 +303,7 @@ def recover_from_one_volume(suite):
 
 
 def upgrade_from_previous_chart(suite):
-    for version in ("0.3.0", "0.4.0", "0.5.0", "0.6.0"):
+    for version in ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"):
         upgrade_from(suite, version)
 
 

@@ -164,6 +164,9 @@ class Upgrades(unittest.TestCase):
     def test_a_release_of_chart_060_upgrades_and_rolls_back(self) -> None:
         self.upgrade_and_roll_back("0.6.0")
 
+    def test_a_release_of_chart_070_upgrades_and_rolls_back(self) -> None:
+        self.upgrade_and_roll_back("0.7.0")
+
     def upgrade_and_roll_back(self, version: str, *install_flags: str) -> None:
         self.helm("install", "quorate", previous_chart(self.work, version), *install_flags)
         self.set_status(ready=2)
