@@ -13,3 +13,4 @@
 #[path = "0.4.0/deref.rs"] mod v0_4_0_deref;
 #[path = "0.5.0/library.rs"] mod v0_5_0;
 #[path = "0.6.0/library.rs"] mod v0_6_0;
+#[path = "0.7.0/library.rs"] mod v0_7_0;
