@@ -2,7 +2,7 @@
 #
 #   docker build -t quorate -f docker/package.Dockerfile target/packages
 #       The build context is a directory with the package, from packaging/build-release or packaging/build-deb.
-#       If it has several versions, select one with --build-arg VERSION=0.7.0.
+#       If it has several versions, select one with --build-arg VERSION=0.8.0.
 #
 # The image holds the binary, its C libraries, CA certificates, /bin/sh and their licences. It has no other tool and
 # no package manager. BuildKit is not required.

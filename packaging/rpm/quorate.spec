@@ -1,5 +1,5 @@
 # Packages a prebuilt binary:
-#   rpmbuild -bb --define "program target/dist/quorate" --define "source ." --define "quorate_version 0.7.0" quorate.spec
+#   rpmbuild -bb --define "program target/dist/quorate" --define "source ." --define "quorate_version 0.8.0" quorate.spec
 %global debug_package %{nil}
 %global _build_id_links none
 # Defined here so that rpmbuild also works on distributions other than Fedora.
