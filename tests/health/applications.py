@@ -1,80 +1,124 @@
-"""HAProxy and the client libraries of a site. Each lists the hosts in the site's order.
+"""The applications of a site: the rows of the matrix, and their processes. The programs are in clients/.
 
-A client increments a counter a few times per second, and prints a line for each request: its label, a tab, and `ok` or
-the error.
+A program gets the labels of its rows as arguments, and the site as JSON in the variable SITE. It has the settings that
+docs/clients.md advises, and lists the hosts in the site's order. For each request, job or message, it prints the label,
+the monotonic time and the result, separated by tabs. The result is an error, or `ok` and the item that was received.
+A producer's job is its label and the time. Requests start at multiples of the interval on the monotonic clock.
 """
 
-import csv
+import itertools
+import json
 import pathlib
-import re
 import sys
+import time
+from typing import NamedTuple
 
-from harness import Process, Servers, http
+from harness import Process, Servers
 from hosts import BALANCER, NAME, PASSWORD, REDIS, SENTINEL, Host
 
-HERE = pathlib.Path(__file__).parent
-STATISTICS = 8404
-# These choose a node again without an error on an open connection.
-REDISCOVERING = ("haproxy", "predis", "redis-py-new", "ioredis-new")
-CLIENTS = (*REDISCOVERING, "redis-py", "ioredis")
-# A client counts as served after this many consecutive successes.
-SUCCESSES_MIN = 3
+CLIENTS = pathlib.Path(__file__).with_name("clients")
+PYTHON, NODE = (sys.executable, CLIENTS / "python_clients.py"), ("node", CLIENTS / "node_clients.cjs")
+PROGRAMS = {
+    "predis": ("php", CLIENTS / "predis.php"),
+    "redis-rb": ("ruby", CLIENTS / "redis_rb.rb"),
+    **dict.fromkeys(("redis-py", "redis-py-new", "rq"), PYTHON),
+    **dict.fromkeys(("ioredis", "ioredis-new", "bullmq", "node-redis"), NODE),
+}
+# These open a new connection for each request.
+SHORT_LIVED = ("predis", "redis-rb", "redis-py-new", "ioredis-new")
+# The producers' list, the subscribers' channel and the caching clients' key.
+PRODUCED, CHANNEL, CACHED = "produced", "news", "flag"
+# The item of a monitor that has raised its alert.
+LINK_DOWN = "link-down"
+LATEST_ITEM = "latest-item"
+# A higher rate of requests would saturate a debug build.
+REQUEST_INTERVAL, REQUEST_TIMEOUT, SENTINEL_TIMEOUT = 1, 15, 2
 
 
-def manual_backend(hosts: list[Host]) -> str:
-    """The manual's check and servers. The first host is its local server, and the others are its backup."""
-    manual = (HERE.parents[1] / "docs/hsts.md").read_text()
-    lines = re.search(r"# Keeping HAProxy\n.*?```haproxy\n(.*?)```", manual, re.DOTALL)[1].splitlines()
-    check = [line.replace("PASSWORD", PASSWORD) for line in lines if not line.startswith("server ")]
-    local, backup = (line.split(maxsplit=3)[3] for line in lines if line.startswith("server "))
-    servers = [f"server {host.name} {host.address}:{REDIS} {local if host is hosts[0] else backup}" for host in hosts]
-    return "".join(f"  {line}\n" for line in check + servers)
+class Row(NamedTuple):
+    role: str
+    library: str
+    # `haproxy`, `sentinel`, or `node` for the first host's own address.
+    route: str
+
+    def __str__(self) -> str:
+        return " ".join(self)
+
+    @property
+    def rediscovers(self) -> bool:
+        """Whether it moves to another node without a lost connection."""
+        return self.route == "haproxy" or self.library in SHORT_LIVED
+
+
+def on_both_routes(role: str, *libraries: str) -> list[Row]:
+    return [Row(role, library, route) for library in libraries for route in ("haproxy", "sentinel")]
+
+
+PRODUCERS = on_both_routes("producer", "redis-py", "ioredis") + [
+    Row("producer", each, "sentinel") for each in SHORT_LIVED
+]
+WORKERS = on_both_routes("worker", "rq", "bullmq")
+# These receive the items of the witness.
+CONSUMERS = [
+    *WORKERS,
+    *on_both_routes("subscriber", "redis-py", "ioredis"),
+    *on_both_routes("cache", "redis-py", "node-redis"),
+]
+NODE_MONITOR = Row("monitor", "redis-py", "node")
+ROWS = [*PRODUCERS, *CONSUMERS, *on_both_routes("monitor", "redis-py"), NODE_MONITOR]
+
+
+class Result(NamedTuple):
+    time: float
+    # None after a success.
+    error: str | None
+    item: str
+
+
+def process_name(row: Row) -> str:
+    """Rows share a process to save CPU time. A worker has its own, because its exit is a result."""
+    if row.role == "worker":
+        return "-".join(row)
+    return f"{row.role}-{PROGRAMS[row.library][1].stem}"
 
 
 class Applications:
-    def __init__(self, servers: Servers, hosts: list[Host]):
-        config = servers.directory / "haproxy.cfg"
-        config.write_text(
-            "global\n  nbthread 1\n  maxconn 100\n"
-            "defaults\n  mode tcp\n  timeout connect 2s\n  timeout client 1h\n  timeout server 1h\n"
-            f"listen statistics\n  mode http\n  bind 127.0.0.1:{STATISTICS}\n  stats uri /\n"
-            f"listen redis\n  bind 127.0.0.1:{BALANCER}\n{manual_backend(hosts)}"
-        )
-        Process(servers, "haproxy", "haproxy", "-db", "-f", config)
-        arguments = [NAME, PASSWORD, *(f"{host.address}:{SENTINEL}" for host in hosts)]
-        self.processes = [
-            Process(servers, "php", "php", HERE / "predis_client.php", *arguments),
-            Process(servers, "python", sys.executable, "-B", HERE / "python_clients.py", *arguments),
-            Process(servers, "node", "node", HERE / "ioredis_client.cjs", *arguments),
-        ]
+    def __init__(self, servers: Servers, hosts: list[Host], rows: list[Row]):
+        site = {"name": NAME, "password": PASSWORD, "hosts": [host.address for host in hosts]}
+        site |= {"redis_port": REDIS, "sentinel_port": SENTINEL, "balancer_port": BALANCER}
+        site |= {"interval": REQUEST_INTERVAL, "timeout": REQUEST_TIMEOUT, "sentinel_timeout": SENTINEL_TIMEOUT}
+        site |= {"produced": PRODUCED, "channel": CHANNEL, "cached": CACHED, "link_down": LINK_DOWN}
+        site |= {"latest_item": str(servers.directory / LATEST_ITEM)}
+        servers.environment["SITE"] = json.dumps(site)
+        self.rows, self.processes = rows, {}
+        for name, group in itertools.groupby(sorted(rows, key=process_name), process_name):
+            members = list(group)
+            self.processes[name] = Process(servers, name, *PROGRAMS[members[0].library], *members)
 
-    def balanced(self) -> set[str]:
-        """The names of the hosts that pass HAProxy's check."""
-        rows = csv.DictReader(http(f"http://127.0.0.1:{STATISTICS}/;csv").splitlines())
-        return {row["svname"] for row in rows if row["check_status"] and row["status"].startswith("UP")}
+    def has_exited(self, row: Row) -> bool:
+        return self.processes[process_name(row)].process.poll() is not None
 
-    def results(self) -> dict[str, list[str]]:
-        results: dict[str, list[str]] = {client: [] for client in CLIENTS}
-        for process in self.processes:
-            process.check()
-            for line in process.log.read_text().split("\n")[:-1]:
-                client, _, result = line.partition("\t")
-                results.get(client, []).append(result)
-        return results
+    def results(self, since: float = 0) -> dict[Row, list[Result]]:
+        results: dict[str, list[Result]] = {str(row): [] for row in self.rows}
+        for process in self.processes.values():
+            for line in process.log.read_text(errors="replace").split("\n")[:-1]:
+                match line.split("\t", 2):
+                    case label, stamp, result if label in results and float(stamp) >= since:
+                        status, _, item = result.partition(" ")
+                        error = None if status == "ok" else result
+                        results[label].append(Result(float(stamp), error, "" if error else item))
+        return {row: results[str(row)] for row in self.rows}
 
+    def is_between_requests(self) -> bool:
+        """Whether no short-lived client has a connection, or is about to open one."""
+        tick = time.monotonic() // REQUEST_INTERVAL * REQUEST_INTERVAL
+        results = self.results(tick)
+        is_done = all(results[row] for row in self.rows if row.library in SHORT_LIVED)
+        return is_done and time.monotonic() < tick + 0.8 * REQUEST_INTERVAL
 
-class Period:
-    """The requests from now on."""
-
-    def __init__(self, applications: Applications):
-        self.applications = applications
-        self.earlier = {client: len(results) for client, results in applications.results().items()}
-
-    def unserved(self) -> dict[str, str]:
-        """The clients that are not served at present, each with its last error."""
-        unserved = {}
-        for client, results in self.applications.results().items():
-            recent = results[self.earlier[client] :][-SUCCESSES_MIN:]
-            if recent != ["ok"] * SUCCESSES_MIN:
-                unserved[client] = next((result for result in reversed(recent) if result != "ok"), "no reply")
-        return unserved
+    def explain(self, row: Row, results: list[Result]) -> str:
+        """Why a row that has these results is not served."""
+        if self.has_exited(row):
+            last_line = self.processes[process_name(row)].last_lines().rpartition("\n")[2]
+            return f"its process has exited: {last_line}"
+        return next((result.error for result in reversed(results) if result.error), "no error")

@@ -22,6 +22,8 @@ NUMBERS = (1, 2, 3)
 HANDSHAKE_MAGIC, CHANNEL_OFFSET = b"QRTPEER\0", 12
 APPEND, CONTROL, SNAPSHOT, FORWARD = 1, 2, 3, 4
 REQUEST_TIMEOUT = 10
+# Sentinel starts a failover after so many seconds, which is also the readiness timeout of a node.
+DOWN_AFTER = 5
 
 
 def run(*command: object, stdin: str | None = None) -> str:
@@ -32,6 +34,10 @@ def run(*command: object, stdin: str | None = None) -> str:
     return result.stdout
 
 
+def parse_info(info: str) -> dict[str, str]:
+    return dict(line.split(":", 1) for line in info.splitlines() if ":" in line)
+
+
 class Host:
     def __init__(self, servers: Servers, number: int, disk_size: str):
         self.servers, self.number, self.name, self.address = servers, number, f"host{number}", f"127.0.0.1{number}"
@@ -40,6 +46,9 @@ class Host:
         run("mount", "-t", "tmpfs", "-o", f"size={disk_size}", "tmpfs", self.disk)
         self.data = self.disk / "data"
         self.data.mkdir()
+        # The fsyncs of processes that start with `preload` hang while this file exists.
+        self.hang_switch = self.disk / "hang"
+        self.preload = ["env", f"LD_PRELOAD={os.environ['HUNG_DISK_LIBRARY']}", f"SLOW_DISK_SWITCH={self.hang_switch}"]
         # The first is the one with the data.
         self.processes: list[Process] = []
 
@@ -78,10 +87,14 @@ class Host:
         except OSError as error:
             return f"!{type(error).__name__}"
 
+    def info(self, section: str) -> dict[str, str]:
+        with self.client() as client:
+            return parse_info(client("INFO", section).decode())
+
     def role(self, client: Client | None = None) -> str:
         """`master`, `slave up` or `slave down`, according to `INFO`; or the error. The default is a new connection."""
         info = client("INFO", "replication").decode() if client else self.reply("INFO", "replication")
-        fields = dict(line.split(":", 1) for line in info.splitlines() if ":" in line)
+        fields = parse_info(info)
         return f"{fields['role']} {fields.get('master_link_status', '')}".strip() if "role" in fields else info
 
     def named_master(self) -> str:
@@ -112,10 +125,7 @@ class QuorateHost(Host):
             options += [f"--peer-pattern=127.0.0.1{{1}}:{PEER}", f"--voters-file={self.disk}/voters"]
         else:
             options.append("--peers=" + ",".join(f"{number}=127.0.0.1{number}:{PEER}" for number in NUMBERS))
-        # The node's fsyncs hang while this file exists.
-        self.hang_switch = self.disk / "hang"
-        preload = ["env", f"LD_PRELOAD={os.environ['HUNG_DISK_LIBRARY']}", f"SLOW_DISK_SWITCH={self.hang_switch}"]
-        self.processes = [Process(self.servers, self.name, *preload, QUORATE, "serve", *options, *flags)]
+        self.processes = [Process(self.servers, self.name, *self.preload, QUORATE, "serve", *options, *flags)]
 
     def want_voters(self, count: int) -> None:
         (self.disk / "voters").write_text(f"{count}\n")
@@ -142,9 +152,10 @@ class QuorateHost(Host):
 
 
 class RedisHost(Host):
-    def launch(self, master: Host) -> None:
+    def launch(self, master: Host, *flags: str) -> None:
         network = f"bind {self.address}\nbind-source-addr {self.address}\n"
         redis, sentinel = (self.servers.directory / f"{self.name}-{kind}.conf" for kind in ("redis", "sentinel"))
+        replicas = [f"127.0.0.1{number}" for number in NUMBERS if number != master.number]
         # Like a Quorate node, the master rejects writes that no other host receives.
         redis.write_text(
             f'{network}port {REDIS}\ndir "{self.data}"\nrequirepass {PASSWORD}\nmasterauth {PASSWORD}\n'
@@ -154,11 +165,13 @@ class RedisHost(Host):
         sentinel.write_text(
             f"{network}port {SENTINEL}\nsentinel announce-ip {self.address}\n"
             f"sentinel monitor {NAME} {master.address} {REDIS} 2\nsentinel auth-pass {NAME} {PASSWORD}\n"
-            f"sentinel down-after-milliseconds {NAME} 5000\nsentinel failover-timeout {NAME} 5000\n"
+            f"sentinel down-after-milliseconds {NAME} {DOWN_AFTER}000\nsentinel failover-timeout {NAME} 5000\n"
+            # Sentinel would take ten seconds to discover them.
+            + "".join(f"sentinel known-replica {NAME} {replica} {REDIS}\n" for replica in replicas)
         )
         self.processes = [
-            Process(self.servers, self.name, "redis-server", redis),
-            Process(self.servers, f"{self.name}-sentinel", "redis-server", sentinel, "--sentinel"),
+            Process(self.servers, self.name, *self.preload, "redis-server", redis, *flags),
+            Process(self.servers, f"{self.name}-sentinel", *self.preload, "redis-server", sentinel, "--sentinel"),
         ]
 
     def knows_site(self) -> bool:
@@ -201,11 +214,15 @@ class Firewall:
 class Site:
     """`site[1]` is host 1. `hosts` has the order in which clients list them."""
 
-    def __init__(self, servers: Servers, kind: type[Host], order: tuple[int, ...], disk_size: str):
+    def __init__(self, servers: Servers, kind: type[Host], order: tuple[int, ...], leader: int, disk_size: str):
         run("ip", "link", "set", "lo", "up")
         self.firewall = Firewall()
         self.hosts: list[Any] = [kind(servers, number, disk_size) for number in order]
         self.first = self.hosts[0]
+        # A host whose data port no client uses. With `roles = "any"`, clients use the first host, even as a follower.
+        self.unused = next(host for host in self.hosts if host.number != leader)
+        # The seconds by which a fault that ends by itself has exceeded its intended duration.
+        self.overrun = 0.0
 
     def __getitem__(self, number: int) -> Any:
         return next(host for host in self.hosts if host.number == number)

@@ -1,38 +1,43 @@
 """One scenario on one site: before, during and after the fault. suite.py runs it in namespaces of its own.
 
-    trial.py DIRECTORY SCENARIO redis|any|leader [CLIENT…]
+    trial.py DIRECTORY SCENARIO redis|any|leader [PRODUCER…]
 
-The named clients must be served during the fault. The result is one line of JSON.
+The named producers must be served during the fault of a cause. The result is an `Outcome`, as one line of JSON.
 """
 
 import contextlib
+import dataclasses
 import json
 import pathlib
 import sys
-import threading
 import time
 import traceback
 from collections.abc import Callable, Iterator
 
-from applications import CLIENTS, Applications, Period
+import balancer
+from applications import LINK_DOWN, NODE_MONITOR, PRODUCERS, ROWS, Applications, Row
 from harness import UNAVAILABLE, Client, Failed, Servers, until
-from hosts import PASSWORD, Host, QuorateHost, RedisHost, Site, run
-from scenarios import REPLICA, SCENARIOS, Scenario
+from matrix import Outcome, longest_gap
+from scenarios import COLUMNS, SCENARIOS, Scenario
+from systems import QuorateSystem, RedisSystem
+from witness import Witness
 
+Check = Callable[[], Iterator[str]]
 # For conditions that take a few seconds on a quiet machine.
 SETTLE_TIMEOUT = 60
-# How long clients get with Redis. If that is too short, Quorate has fewer clients to serve, and nothing fails.
-REDIS_TIMEOUT = 20
-POLL_INTERVAL = 0.25
-WATCH_INTERVAL = 0.1
+# How long producers get with Redis. If that is too short, Quorate has fewer to serve, and nothing fails.
+REDIS_TIMEOUT = 25
+POLL_INTERVAL = 0.5
+# A producer counts as served after this many consecutive successes.
+SUCCESSES_MIN = 3
 
 
-def remaining(problems: Callable[[], Iterator[str]], timeout: float = SETTLE_TIMEOUT) -> list[str]:
+def remaining(check: Check, timeout: float = SETTLE_TIMEOUT) -> list[str]:
     """Waits until there is no problem. Returns those that are left after the timeout."""
     deadline = time.monotonic() + timeout
     while True:
         try:
-            found = list(problems())
+            found = list(check())
         except UNAVAILABLE as error:
             found = [repr(error)]
         if not found or time.monotonic() > deadline:
@@ -40,200 +45,193 @@ def remaining(problems: Callable[[], Iterator[str]], timeout: float = SETTLE_TIM
         time.sleep(POLL_INTERVAL)
 
 
-def unserved(period: Period, clients: tuple[str, ...] = CLIENTS) -> Iterator[str]:
-    return (f"{client} is not served: {why}" for client, why in period.unserved().items() if client in clients)
+def require(phase: str, check: Check) -> None:
+    if found := remaining(check, 2 * SETTLE_TIMEOUT):
+        raise Failed(f"{phase}: {'; '.join(found)}")
 
 
 class Trial:
-    """`problems` fail the suite. `unserved` has the clients that were not served during the fault."""
+    """The course of a trial, and the checks of Quorate's replies. Subclasses check the applications."""
 
-    def __init__(self, servers: Servers, scenario: Scenario, kind: type[Host]):
-        self.servers, self.scenario = servers, scenario
-        self.site = Site(servers, kind, scenario.order, scenario.disk_size)
-        self.problems: list[str] = []
-        self.unserved: dict[str, str] = {}
+    rows: list[Row]
 
-    def expect(self, phase: str, problems: Callable[[], Iterator[str]], delay: int = 0) -> None:
-        self.problems += [f"{phase}: {problem}" for problem in remaining(problems, delay + SETTLE_TIMEOUT)]
-
-    def require(self, phase: str, problems: Callable[[], Iterator[str]]) -> None:
-        if found := remaining(problems, 2 * SETTLE_TIMEOUT):
-            raise Failed(f"{phase}: {'; '.join(found)}")
-
-    def start_applications(self) -> None:
-        self.applications = Applications(self.servers, self.site.hosts)
-        period = Period(self.applications)
-        self.require("before the fault", lambda: unserved(period))
-
-
-class RedisTrial(Trial):
-    def run(self) -> None:
-        for host in self.site.hosts:
-            host.launch(self.site[self.scenario.leader])
-            until(f"{host.name} to start", lambda host=host: host.reply("PING") == "PONG")
-        self.require("before the fault", self.unformed)
-        self.start_applications()
-        with contextlib.contextmanager(self.scenario.redis_fault)(self.site):
-            period = Period(self.applications)
-            # Without a replica, the master already rejects writes.
-            remaining(lambda: unserved(period), REDIS_TIMEOUT if self.scenario.can_serve else 0)
-            self.unserved = period.unserved()
-
-    def unformed(self) -> Iterator[str]:
-        for host in self.site.hosts:
-            if host.role() not in ("master", "slave up") or not host.knows_site():
-                yield f"{host.name} has not joined"
-
-
-class QuorateTrial(Trial):
-    def __init__(self, servers: Servers, scenario: Scenario, roles: str, required: tuple[str, ...]):
-        super().__init__(servers, scenario, QuorateHost)
-        self.roles, self.required = roles, required
+    def __init__(self, servers: Servers, scenario: Scenario, variant: str, outcome: Outcome):
+        self.servers, self.scenario, self.outcome, self.is_redis = servers, scenario, outcome, variant == "redis"
+        self.system = RedisSystem(servers, scenario) if self.is_redis else QuorateSystem(servers, scenario, variant)
+        self.site = self.system.site
+        self.fault = contextlib.contextmanager(scenario.redis_fault if self.is_redis else scenario.fault)
+        self.remembering: Client | None = None
 
     def run(self) -> None:
-        scenario, site = self.scenario, self.site
-        for host in site.hosts:
-            priority = f"--leader-priority={int(host.number == scenario.leader)}"
-            host.launch(f"--roles={self.roles}", priority, *scenario.flags, is_managed=scenario.is_managed)
-        # As with Redis, the clients start on the scenario's leader. Some would stay on an earlier one.
-        until("the preferred leader", site[scenario.leader].is_leader, 2 * SETTLE_TIMEOUT, retry=UNAVAILABLE)
-        self.require("before the fault", self.unhealthy)
-        self.start_applications()
-        with site.first.client() as self.early_connection, self.watching():
-            with contextlib.contextmanager(scenario.fault)(site):
-                remembering = self.check_fault()
-            if not scenario.is_permanent:
-                self.check_recovery(remembering)
+        require("before the fault", self.system.unhealthy)
+        balancer.start(self.servers, self.site.hosts)
+        require("before the fault", self.unbalanced)
+        self.applications = Applications(self.servers, self.site.hosts, self.rows)
+        self.prepare()
+        if self.is_redis:
+            self.exercise()
+            return
+        with self.site.first.client() as self.early_connection, contextlib.ExitStack() as watches:
+            watches.enter_context(self.system.watching(self.system.wrong_lookups, self.outcome.problems))
+            if not self.scenario.cause and not self.scenario.is_shared:
+                watches.enter_context(self.system.watching(self.system.disturbed_bystander(), self.outcome.problems))
+            self.exercise()
+        if self.remembering:
+            self.expect("after the fault", lambda: self.system.kept_open(self.remembering), 0)
         self.servers.check()
 
-    def check_fault(self) -> Client | None:
-        """Returns a connection that has been told that the node is a replica, only because of the fault."""
-        if self.scenario.cause:
-            self.require("the fault", self.wrong_cause)
-        period = Period(self.applications)
+    def prepare(self) -> None:
+        """Waits until all applications are served."""
+        raise NotImplementedError
 
-        def problems() -> Iterator[str]:
-            if self.scenario.cause:
-                yield from self.wrong_cause()
-                yield from self.wrong_replies()
-            yield from unserved(period, self.required)
+    def exercise(self) -> None:
+        """Injects the fault, and waits for the recovery."""
+        raise NotImplementedError
 
-        self.expect("during the fault", problems, self.scenario.grace_period)
-        self.unserved = period.unserved()
-        if not self.scenario.cause or self.scenario.replies != REPLICA:
-            return None
-        if not self.scenario.can_serve:
-            self.expect("during the fault", self.failed_liveness_probes)
-        if self.roles == "leader" or self.site.first.role() != "slave down":
-            return None
-        remembering = self.site.first.client(SETTLE_TIMEOUT)
-        remembering("INFO", "replication")
-        return remembering
+    def expect(self, phase: str, check: Check, timeout: float = SETTLE_TIMEOUT) -> None:
+        self.outcome.problems += [f"{phase}: {problem}" for problem in remaining(check, timeout)]
 
-    def check_recovery(self, remembering: Client | None) -> None:
-        self.require("after the fault", self.unhealthy)
-        period = Period(self.applications)
+    def watching_roles(self) -> contextlib.AbstractContextManager[None]:
+        if self.is_redis or not self.scenario.is_shared:
+            return contextlib.nullcontext()
+        return self.system.watching(self.system.changed_role(), self.outcome.problems)
 
-        def problems() -> Iterator[str]:
-            masters = {host.name for host in self.site.hosts if self.roles == "any" or host.is_leader()}
-            if (balanced := self.applications.balanced()) != masters:
-                yield f"HAProxy uses {sorted(balanced)}, expected {sorted(masters)}"
-            yield from unserved(period)
+    def expect_replies(self, timeout: float) -> None:
+        self.expect("during the fault", lambda: self.system.wrong_replies(self.early_connection), timeout)
+        self.remembering = self.system.remember_replica()
 
-        self.expect("after the fault", problems)
-        if remembering:
-            try:
-                # Such a client sends nothing, and asks for the role again only on a new connection.
-                with remembering, contextlib.suppress(ConnectionError):
-                    remembering.reply()
-            except TimeoutError:
-                self.problems.append("after the fault: a client that remembers a replica keeps its connection")
+    def expect_recovery(self) -> None:
+        require("after the fault", self.system.unhealthy)
+        self.expect("after the fault", self.unbalanced)
 
-    def wrong_cause(self) -> Iterator[str]:
-        if self.scenario.cause not in (cause := self.site.first.readiness()):
-            yield f"/readyz says {cause!r}, expected {self.scenario.cause!r}"
+    def unbalanced(self) -> Iterator[str]:
+        if (passing := balancer.passing()) != (masters := {host.name for host in self.system.masters()}):
+            yield f"HAProxy uses {sorted(passing)}, expected {sorted(masters)}"
 
-    def wrong_replies(self) -> Iterator[str]:
-        host, expected = self.site.first, self.scenario.replies
-        if not (ping := host.reply("PING", password=PASSWORD if expected.accepts_login else None)).startswith(
-            expected.ping
-        ):
-            yield f"PING gets {ping!r}, expected {expected.ping!r}"
-        role = self.usual_role(host) if expected.role == "unchanged" else expected.role
-        if role and (actual := host.role(None if expected.accepts_login else self.early_connection)) != role:
-            yield f"INFO says {actual!r}, expected {role!r}"
-        passes = not expected.fails_check and role == "master"
-        if (host.name in self.applications.balanced()) != passes:
-            yield f"{host.name} {'fails' if passes else 'passes'} HAProxy's check"
 
-    def failed_liveness_probes(self) -> Iterator[str]:
-        for host in self.site.hosts:
-            if host.processes[0].process:
-                reply = run("env", f"REDISCLI_AUTH={PASSWORD}", "redis-cli", "-h", host.address, "ping").strip()
-                if reply != "PONG":
-                    yield f"redis-cli ping gets {reply!r} from {host.name}"
+class CauseTrial(Trial):
+    """Checks which producers are served while /readyz fails. Durations are not compared."""
 
-    def usual_role(self, host: QuorateHost) -> str:
-        return "master" if self.roles == "any" or host.is_leader() else "slave up"
+    rows = PRODUCERS
 
-    def unhealthy(self) -> Iterator[str]:
-        for host in self.site.hosts:
-            host.processes[0].check()
-            if (cause := host.readiness()) != "ready":
-                yield f"{host.name} is not ready: {cause}"
-                return
-            replies = (host.reply("PING"), host.role(), host.named_master())
-            masters = [master.address for master in self.site.hosts if self.roles == "any" or master.is_leader()]
-            if replies[:2] != ("PONG", self.usual_role(host)) or replies[2] not in masters:
-                yield f"{host.name} replies {replies}"
+    def __init__(self, servers: Servers, scenario: Scenario, variant: str, outcome: Outcome, required: list[Row]):
+        super().__init__(servers, scenario, variant, outcome)
+        self.required = required
 
-    @contextlib.contextmanager
-    def watching(self) -> Iterator[None]:
-        """Samples each host throughout the block, for replies that must never occur."""
-        is_over, seen = threading.Event(), set()
+    def prepare(self) -> None:
+        require("before the fault", self.served_from_now(PRODUCERS))
 
-        def watch(host: QuorateHost) -> None:
-            is_bystander = not self.scenario.cause and host is not self.site.first
-            while not is_over.wait(WATCH_INTERVAL):
-                if (master := host.named_master()) == "null":
-                    seen.add(f"the Sentinel port of {host.name} replies null")
-                if not is_bystander:
-                    continue
-                # On a slow machine, an election can outlast the readiness timeout. It then is an outage.
-                is_bystander = host.readiness() == "ready"
-                ping, role = host.reply("PING"), host.role()
-                # With `leader`, roles and links follow the election.
-                has_usual_role = role == "master" or (self.roles == "leader" and role.startswith("slave"))
-                is_changed = ping != "PONG" or not has_usual_role or master.startswith(("-", "!"))
-                if is_changed and is_bystander and "!TimeoutError" not in (ping, role, master):
-                    seen.add(f"an ordinary event changes the replies of {host.name}: {ping}, {role}, {master}")
+    def exercise(self) -> None:
+        with self.watching_roles(), self.fault(self.site):
+            if not self.is_redis:
+                require("the fault", self.system.wrong_cause)
+            started = time.monotonic()
+            if self.is_redis:
+                # Without a replica, the master already rejects writes.
+                remaining(self.served_from_now(PRODUCERS), REDIS_TIMEOUT if self.scenario.can_serve else 0)
+            else:
+                self.expect_replies(self.scenario.grace_period + SETTLE_TIMEOUT)
+                self.expect("during the fault", self.served_from_now(self.required))
+                time.sleep(max(0, started + self.scenario.duration - time.monotonic()))
+                self.expect("during the fault", lambda: self.system.wrong_replies(self.early_connection))
+            self.outcome.reasons = {str(row): why for row, why in self.unserved(started).items()}
+        if not self.is_redis and not self.scenario.is_permanent:
+            self.expect_recovery()
+            self.expect("after the fault", self.served_from_now(PRODUCERS))
 
-        watchers = [threading.Thread(target=watch, args=(host,), daemon=True) for host in self.site.hosts]
-        for watcher in watchers:
-            watcher.start()
+    def unserved(self, since: float) -> dict[Row, str]:
+        """The producers that are not served at present, each with the reason."""
+        return {
+            row: self.applications.explain(row, results)
+            for row, results in self.applications.results(since).items()
+            if [result.error for result in results[-SUCCESSES_MIN:]] != [None] * SUCCESSES_MIN
+        }
+
+    def served_from_now(self, rows: list[Row]) -> Check:
+        since = time.monotonic()
+        return lambda: (f"{row} is not served: {why}" for row, why in self.unserved(since).items() if row in rows)
+
+
+class ColumnTrial(Trial):
+    """Measures the gap of each application. suite.py compares the gaps."""
+
+    rows = ROWS
+
+    def prepare(self) -> None:
+        self.witness = Witness(self.servers, self.site.hosts, self.applications)
+        started = time.monotonic()
+        require("before the fault", lambda: (self.describe(row, started) for row in self.stalled(started)))
+        # A worker that is between two commands, or a cache that is empty, would notice a fault by itself.
+        self.witness.pause()
+        require("before the fault", self.witness.busy_consumers)
+        # A request in flight would meet the fault on one system by chance, and not on the other.
+        until("a pause between requests", self.applications.is_between_requests)
+
+    def exercise(self) -> None:
+        started = time.monotonic()
         try:
-            yield
-        finally:
-            is_over.set()
-            for watcher in watchers:
-                watcher.join()
-            self.problems += sorted(seen)
+            with self.watching_roles(), self.fault(self.site):
+                self.endure(started + self.scenario.duration)
+        except Failed as error:
+            self.outcome.problems.append(str(error))
+        self.witness.resume(avoided=None)
+        if self.is_redis:
+            remaining(self.system.unhealthy)
+        else:
+            self.expect_recovery()
+        recovered = time.monotonic()
+        remaining(lambda: (str(row) for row in self.stalled(recovered) if not self.applications.has_exited(row)))
+        self.measure(started, recovered)
+        if self.scenario.is_harmless and not self.is_redis:
+            self.expect("during the fault", lambda: self.failed_requests(started), 0)
+
+    def endure(self, end: float) -> None:
+        scenario, started = self.scenario, time.monotonic()
+        self.witness.resume(avoided=self.site.first if scenario.duration and scenario.can_serve else None)
+        if scenario.cause and not self.is_redis:
+            self.expect_replies(end - time.monotonic())
+            self.expect("during the fault", lambda: self.missing_alert(started), end - time.monotonic())
+        time.sleep(max(0, end - time.monotonic()))
+
+    def stalled(self, since: float) -> list[Row]:
+        return [row for row, times in self.witness.progress(since).items() if not times]
+
+    def describe(self, row: Row, since: float) -> str:
+        return f"{row} makes no progress: {self.applications.explain(row, self.applications.results(since)[row])}"
+
+    def measure(self, started: float, recovered: float) -> None:
+        self.outcome.overrun = self.site.overrun
+        results = self.applications.results(started)
+        for row, times in self.witness.progress(started).items():
+            start, end = longest_gap(times, started, recovered)
+            self.outcome.gaps[str(row)] = end - start
+            during = [result for result in results[row] if start <= result.time <= end]
+            self.outcome.reasons[str(row)] = self.applications.explain(row, during)
+
+    def missing_alert(self, since: float) -> Iterator[str]:
+        results = self.applications.results(since)[NODE_MONITOR]
+        if all(result.item != LINK_DOWN for result in results):
+            yield f"the monitor does not report the link as down: {self.applications.explain(NODE_MONITOR, results)}"
+
+    def failed_requests(self, since: float) -> Iterator[str]:
+        for row, results in self.applications.results(since).items():
+            if row != NODE_MONITOR and (errors := [result.error for result in results if result.error]):
+                yield f"{row} has {len(errors)} failed requests: {errors[0]}"
 
 
 def main(directory: str, name: str, variant: str, *required: str) -> None:
-    scenario = next(scenario for scenario in SCENARIOS if scenario.name == name)
+    scenario, outcome = next(scenario for scenario in SCENARIOS if scenario.name == name), Outcome()
     with Servers(pathlib.Path(directory)) as servers:
-        if variant == "redis":
-            trial = RedisTrial(servers, scenario, RedisHost)
-        else:
-            trial = QuorateTrial(servers, scenario, variant, required)
         try:
-            trial.run()
+            if scenario in COLUMNS:
+                ColumnTrial(servers, scenario, variant, outcome).run()
+            else:
+                CauseTrial(servers, scenario, variant, outcome, [Row(*label.split()) for label in required]).run()
         except Failed as error:
-            trial.problems.append(str(error))
+            outcome.problems.append(str(error))
         except UNAVAILABLE:
-            trial.problems.append(traceback.format_exc())
-        print(json.dumps({"problems": trial.problems, "unserved": trial.unserved}))
+            outcome.problems.append(traceback.format_exc())
+        print(json.dumps(dataclasses.asdict(outcome)))
 
 
 if __name__ == "__main__":
