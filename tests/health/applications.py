@@ -33,6 +33,8 @@ LINK_DOWN = "link-down"
 LATEST_ITEM = "latest-item"
 # A higher rate of requests would saturate a debug build.
 REQUEST_INTERVAL, REQUEST_TIMEOUT, SENTINEL_TIMEOUT = 1, 15, 2
+# The retries that docs/clients.md advises for redis-py and redis-rb.
+RETRIES, RETRY_BACKOFF_BASE, RETRY_BACKOFF_MAX = 10, 0.05, 1
 
 
 class Row(NamedTuple):
@@ -48,6 +50,13 @@ class Row(NamedTuple):
     def rediscovers(self) -> bool:
         """Whether it moves to another node without a lost connection."""
         return self.route == "haproxy" or self.library in SHORT_LIVED
+
+    @property
+    def futile_retries(self) -> float:
+        """The seconds for which it retries a request at the same address, before it queries the Sentinels again."""
+        if self.route != "sentinel" or PROGRAMS[self.library] != PYTHON or self.role not in ("producer", "worker"):
+            return 0
+        return sum(min(RETRY_BACKOFF_MAX, RETRY_BACKOFF_BASE * 2**retry) for retry in range(1, RETRIES + 1))
 
 
 def on_both_routes(role: str, *libraries: str) -> list[Row]:
@@ -87,6 +96,7 @@ class Applications:
         site = {"name": NAME, "password": PASSWORD, "hosts": [host.address for host in hosts]}
         site |= {"redis_port": REDIS, "sentinel_port": SENTINEL, "balancer_port": BALANCER}
         site |= {"interval": REQUEST_INTERVAL, "timeout": REQUEST_TIMEOUT, "sentinel_timeout": SENTINEL_TIMEOUT}
+        site |= {"retries": RETRIES, "backoff_base": RETRY_BACKOFF_BASE, "backoff_max": RETRY_BACKOFF_MAX}
         site |= {"produced": PRODUCED, "channel": CHANNEL, "cached": CACHED, "link_down": LINK_DOWN}
         site |= {"latest_item": str(servers.directory / LATEST_ITEM)}
         servers.environment["SITE"] = json.dumps(site)

@@ -43,7 +43,8 @@ def limit(scenario: Scenario, row: Row, outcome: Outcome, redis: Outcome) -> flo
     redis_gap = redis.gaps[str(row)]
     if scenario.is_partition:
         # Redis keeps its clients on a partitioned master. A node must release them, so a failover is the baseline.
-        redis_gap = min(redis_gap, DOWN_AFTER)
+        # The library then reacts as it does to a crash.
+        redis_gap = min(redis_gap, DOWN_AFTER) + row.futile_retries
     elif scenario.duration and redis_gap >= STALLED_SHARE * scenario.duration:
         return math.inf
     elif not scenario.can_serve and row != NODE_MONITOR:

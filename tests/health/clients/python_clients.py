@@ -48,7 +48,7 @@ def repeat(label: str, request: Callable[[], object]) -> None:
 
 
 def connect(route: str, **overrides: Any) -> Redis:
-    retry = Retry(ExponentialBackoff(cap=1, base=0.05), 10)
+    retry = Retry(ExponentialBackoff(cap=SITE.backoff_max, base=SITE.backoff_base), SITE.retries)
     options = {"password": SITE.password, "socket_timeout": SITE.timeout, "retry": retry} | overrides
     if route == "haproxy":
         return Redis("127.0.0.1", SITE.balancer_port, **options)

@@ -13,9 +13,9 @@ options = {
   sentinels: site[:hosts].map { |host| { host:, port: site[:sentinel_port] } },
   password: site[:password],
   timeout: site[:timeout],
-  reconnect_attempts: 10,
-  reconnect_delay: 0.05,
-  reconnect_delay_max: 1.0,
+  reconnect_attempts: site[:retries],
+  reconnect_delay: site[:backoff_base],
+  reconnect_delay_max: site[:backoff_max],
 }
 
 loop do
