@@ -187,7 +187,11 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             }
             match self.wait(&mut killed, (!draining).then_some(&mut drain), &mut tick).await {
                 Event::Progress => {}
-                Event::Yield => tokio::task::yield_now().await,
+                // Written first, or the replies of all connections would be in memory together.
+                Event::Yield => match self.take_direct_replies().and_then(|_| self.write_ready()) {
+                    Ok(()) => tokio::task::yield_now().await,
+                    Err(end) => break end,
+                },
                 Event::Release => self.release_buffers(),
                 Event::End(end) => break end,
                 Event::Tick => match self.check_timeouts() {

@@ -69,6 +69,10 @@ impl<B: Backend> Session<B> {
         let mut requests = BorrowedRequests::new(input, self.limits());
         requests.advance();
         let must_yield = self.run_directly(&mut requests, arrival);
+        // Other connections may run next, and their allowance depends on these replies being counted.
+        if self.output.reply.len() >= COUNTED_CHUNK_BYTES_MIN {
+            self.output.finish_chunk(&self.client, self.backend.context());
+        }
         DirectProgress { input_bytes: input.len() - requests.remaining_bytes(), must_yield }
     }
 
