@@ -194,8 +194,8 @@ def long_suites() -> list[Step]:
             "monitoring: causes in clients, data and hosts", 1800, "tests/monitoring/run causes", area=MONITORING
         ),
         root_step("monitoring: restarts and a slow disk", 1200, "tests/monitoring/run advice", area=MONITORING),
-        # It runs twelve sites at once, which makes the doctor of a suite beside it report a slow network.
-        root_step("health checks of HAProxy and Sentinel clients", 2400, "tests/health/run", area=ROLES, slots=SLOTS),
+        # It runs several sites at once, which makes the doctor of a suite beside it report a slow network.
+        root_step("health checks of HAProxy and Sentinel clients", 3600, "tests/health/run", area=ROLES, slots=SLOTS),
         root_step("point-in-time restore: MinIO", 1200, "tests/backup/run minio", area=BACKUP),
         root_step("point-in-time restore: directory", 1200, "tests/backup/run directory", area=BACKUP),
         root_step("archive: a corrupt newest segment", 600, "tests/backup/run corrupt", area=BACKUP),

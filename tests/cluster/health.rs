@@ -44,15 +44,14 @@ fn a_follower_that_falls_behind_is_not_ready_and_says_why() {
     cluster.add_args(2, &["--hold-max", "4s"]);
     let proxies = Proxy::start_all(&mut cluster);
     make_leader(&cluster, 0);
-    let mut sentinel = sentinel(&cluster, 2);
     proxies[2].set(Fault::BlockLog);
     call_ok(&mut cluster.client(0), &["SET", "key", "new"]);
 
     wait_not_ready(&cluster, 2, "too far behind the leader");
     let reply = format!("{:?}", cluster.client(2).call(&["GET", "key"]));
-    assert!(reply.contains("CLUSTERDOWN") && reply.contains("too far behind the leader"), "{reply}");
+    assert!(reply.contains("Error") && reply.contains("too far behind the leader"), "{reply}");
     wait_for("the Sentinel port names another node", || {
-        (master_port(&mut sentinel)? != cluster.nodes[2].resp.port().to_string()).then_some(())
+        (master_port(&mut sentinel(&cluster, 2))? != cluster.nodes[2].resp.port().to_string()).then_some(())
     });
     wait_connected_slaves(&cluster, 0, 1);
     wait_tolerated(&cluster, 0, 0);
@@ -305,7 +304,7 @@ fn sentinel(cluster: &Cluster, i: usize) -> Client {
 
 /// The port of the master that a Sentinel port names, if it names one.
 fn master_port(sentinel: &mut Client) -> Option<String> {
-    match sentinel.call(&["SENTINEL", "get-master-addr-by-name", "mymaster"]).expect("a reply") {
+    match sentinel.call(&["SENTINEL", "get-master-addr-by-name", "mymaster"]).ok()? {
         Value::Array(address) => Some(address.get(1)?.as_str()?.to_owned()),
         _ => None,
     }

@@ -1,6 +1,8 @@
 //! Writes whose clients have left. Partitions are covered by the simulation.
 
 use std::assert_matches;
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use quorate_testkit::wait_until;
@@ -84,4 +86,29 @@ fn a_client_may_send_a_write_and_close() {
     }
     let mut client = cluster.client(0);
     wait_until("all writes have run", || client.text(&["GET", "count"]).as_deref() == Some("6"));
+}
+
+#[test]
+fn a_write_whose_connection_is_reset_during_a_short_pause_is_dropped() {
+    const PAUSE: Duration = Duration::from_millis(800);
+    let cluster = start_cluster(3, &[]);
+    let (node, mut other) = (cluster.follower(), cluster.client(cluster.leader()));
+    // The reply to a request before the write meets the reset before any read does.
+    let requests = ["SET a paid\r\n", "PING\r\nSET b paid\r\n"];
+    let clients = requests.map(|_| TcpStream::connect(cluster.nodes[node].resp).unwrap());
+    wait_until_info(&mut cluster.client(node), "connected_clients:3");
+    cluster.pause(node, true);
+    for (mut client, requests) in clients.into_iter().zip(requests) {
+        client.write_all(requests.as_bytes()).unwrap();
+        socket2::SockRef::from(&client).set_linger(Some(Duration::ZERO)).unwrap();
+    }
+    call_ok(&mut other, &["MSET", "a", "shipped", "b", "shipped"]);
+    // The length of the pause is the subject of the test.
+    std::thread::park_timeout(PAUSE);
+    cluster.pause(node, false);
+    let mut observer = cluster.client(node);
+    wait_until_info(&mut observer, "connected_clients:1");
+    // A node's writes are applied in order.
+    call_ok(&mut observer, &["SET", "connected", "no"]);
+    assert_eq!(["a", "b"].map(|key| other.text(&["GET", key]).unwrap()), ["shipped"; 2]);
 }

@@ -65,6 +65,10 @@ fn local_reads_fail_beyond_the_staleness_limit() {
     assert_recovered(&cluster, left, before, 0);
 }
 
+fn is_outage(error: &[u8]) -> bool {
+    error.starts_with(b"CLUSTERDOWN ") || error.starts_with(b"LOADING This node is out of service")
+}
+
 /// Asserts that reads are rejected, and writes rejected or disconnected. Returns the number of writes of unknown
 /// outcome.
 fn assert_unavailable(cluster: &Cluster, node: usize) -> i64 {
@@ -81,7 +85,7 @@ fn assert_unavailable(cluster: &Cluster, node: usize) -> i64 {
         for (client, request) in clients.iter_mut().zip(requests) {
             match client.receive() {
                 Ok(Value::Error(text)) => {
-                    assert!(text.starts_with(b"CLUSTERDOWN "), "{request:?} gave {text:?}");
+                    assert!(is_outage(&text), "{request:?} gave {text:?}");
                 }
                 Err(error) if request[0] == "INCR" && error.kind() == std::io::ErrorKind::UnexpectedEof => {
                     unknown += 1;
@@ -97,20 +101,18 @@ fn assert_unavailable(cluster: &Cluster, node: usize) -> i64 {
 
 /// Increments the counter and returns it. Retries rejections, which the short hold makes likely on a busy machine.
 fn incremented(cluster: &Cluster, node: usize) -> i64 {
-    let mut client = cluster.client(node);
-    wait_for("a node with a quorum takes a write", || match client.call(&["INCR", "counter"]) {
+    wait_for("a node with a quorum takes a write", || match cluster.client(node).call(&["INCR", "counter"]) {
         Ok(Value::Integer(now)) => Some(now),
-        Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ") => None,
+        Ok(Value::Error(text)) if is_outage(&text) => None,
         other => panic!("INCR gave {other:?} with a quorum"),
     })
 }
 
 /// Reads the counter, retrying rejections.
 fn seen(cluster: &Cluster, node: usize) -> i64 {
-    let mut client = cluster.client(node);
-    wait_for("a node with a quorum reads", || match client.call(&["GET", "counter"]) {
+    wait_for("a node with a quorum reads", || match cluster.client(node).call(&["GET", "counter"]) {
         Ok(Value::Bulk(text)) => String::from_utf8_lossy(&text).parse().ok(),
-        Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ") => None,
+        Ok(Value::Error(text)) if is_outage(&text) => None,
         other => panic!("GET gave {other:?} with a quorum"),
     })
 }

@@ -6,7 +6,10 @@ use std::time::{Duration, Instant};
 use quorate_resp::Value;
 use quorate_testkit::{Client, wait_until};
 
-use crate::{call_ok, error_text, finding_in, info_number, start_cluster, wait_for, wait_until_blocked};
+use crate::{
+    call_ok, error_text, finding_in, info_number, start_cluster, wait_for, wait_until_blocked,
+    wait_until_info,
+};
 
 /// A starting node holds requests for this long.
 const START_PAUSE_MAX: Duration = Duration::from_secs(3);
@@ -29,7 +32,8 @@ fn clients_see_a_short_restart_as_a_pause() {
 
 #[test]
 fn without_a_quorum_a_client_gets_an_error_that_redis_has_or_is_disconnected() {
-    let mut cluster = start_cluster(3, &["--hold-max", "2s"]);
+    // The requests arrive between the end of readiness and the enforcement of the outage.
+    let mut cluster = start_cluster(3, &["--staleness-max", "2s", "--hold-max", "8s"]);
     let node = cluster.follower();
     let mut clients: [Client; 4] = std::array::from_fn(|_| cluster.client(node));
     (0..3).filter(|other| *other != node).for_each(|other| cluster.kill(other));
@@ -41,9 +45,8 @@ fn without_a_quorum_a_client_gets_an_error_that_redis_has_or_is_disconnected() {
         &[&["CLIENT", "REPLY", "OFF"], &["INCR", "key"], &["CLIENT", "REPLY", "ON"]],
     ];
     clients.iter_mut().zip(requests).for_each(|(client, requests)| client.send(requests).unwrap());
-    let [reader, others @ ..] = &mut clients;
-    assert_matches!(reader.receive(), Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN "));
-    for client in others {
+    assert_matches!(clients[0].receive(), Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN "));
+    for client in &mut clients {
         assert_eq!(client.receive().map_err(|error| error.kind()), Err(std::io::ErrorKind::UnexpectedEof));
     }
 }
@@ -125,12 +128,14 @@ fn a_node_that_restarts_without_a_quorum_is_loading_and_ends_logins_promptly() {
     cluster.kill_all();
     cluster.add_args(0, &["--hold-max", "3s"]);
     cluster.spawn(0);
-    let mut worker = cluster.client(0);
-    wait_until("the error names its cause", || {
-        let text = error_text(&worker.call(&["BLPOP", "jobs", "0"]).unwrap()).expect("an error");
+    wait_until("the error names its cause, and ends its connection", || {
+        let mut client = cluster.client(0);
+        let text = error_text(&client.call(&["LLEN", "jobs"]).unwrap()).expect("an error");
         assert!(text.starts_with("LOADING "), "{text}");
-        text.contains("no contact with a leader")
+        text.contains("no contact with a leader") && client.receive_within(Duration::from_millis(50)).is_err()
     });
+    // Some libraries poll this until the server has loaded its data.
+    let mut worker = cluster.client(0);
     assert!(worker.text(&["INFO"]).is_some_and(|info| info.contains("\nloading:1")));
     for login in [&["AUTH", "secret"][..], &["HELLO", "3", "AUTH", "default", "secret"]] {
         // A busy machine may delay one attempt.
@@ -142,9 +147,8 @@ fn a_node_that_restarts_without_a_quorum_is_loading_and_ends_logins_promptly() {
         });
     }
     cluster.spawn(1);
-    wait_until("the worker's connection is served", || {
-        worker.call(&["LLEN", "jobs"]).unwrap() == Value::Integer(0)
-    });
+    wait_until_info(&mut worker, "loading:0");
+    assert_eq!(worker.integer(&["LLEN", "jobs"]), 0);
 }
 
 #[test]

@@ -175,7 +175,7 @@ fn a_restarted_node_accepts_no_stale_credentials() {
         let info = client.text(&["INFO"]).expect("what clients wait by");
         assert!(info.contains("loading:1") && !info.contains("keys="), "{info}");
         rejected(&mut client, &["MONITOR"]);
-        rejected(&mut client, &["GET", "key"]).contains("no contact with a leader")
+        rejected(&mut cluster.client(late), &["GET", "key"]).contains("no contact with a leader")
     });
     assert!(cluster.nodes[late].get("/readyz").is_err(), "it is not ready");
 

@@ -442,7 +442,7 @@ fn broken(page: &str, link: &str) -> Option<String> {
 #[test]
 fn links_of_the_documentation_resolve() {
     let mut found = Vec::new();
-    let top_level = ["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(str::to_owned);
+    let top_level = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map(str::to_owned);
     for page in files("docs", ".md").into_iter().chain(top_level) {
         let text = read(&page);
         for part in text.split("](").skip(1) {

@@ -7,24 +7,28 @@ use crate::{Args, Error, LocalNode, Read, Route, SessionCommand, Settings, Write
 
 /// `CONFIG GET pattern …`
 pub(crate) fn get(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+    write_config(&read.state.settings, read.node, args, reply);
+    Ok(())
+}
+
+/// Writes the reply to `CONFIG GET`, given the cluster's settings.
+pub fn write_config(settings: &Settings, node: Option<&dyn LocalNode>, args: Args<'_>, reply: &mut Reply) {
     let defaults = Settings::default();
-    let node = read.node.map_or(&defaults, LocalNode::settings);
-    let found = read.state.settings.get(node, args.from(2));
+    let found = settings.get(node.map_or(&defaults, LocalNode::settings), args.from(2));
     reply.map(found.len());
     for (name, mut value) in found {
         if name.eq_ignore_ascii_case("maxclients") {
             // Like Redis, report the value lowered to the system's limit.
-            let capacity = read.node.map_or(usize::MAX, LocalNode::client_capacity);
+            let capacity = node.map_or(usize::MAX, LocalNode::client_capacity);
             value = value.parse().map_or(capacity, |wanted: usize| wanted.min(capacity)).to_string();
         } else if name.eq_ignore_ascii_case("loglevel")
-            && let Some(level) = read.node.and_then(LocalNode::log_level)
+            && let Some(level) = node.and_then(LocalNode::log_level)
         {
             level.clone_into(&mut value);
         }
         reply.bulk(name.as_bytes());
         reply.bulk(value.as_bytes());
     }
-    Ok(())
 }
 
 /// Routes a `CONFIG SET` to the session if it names a node-local setting.

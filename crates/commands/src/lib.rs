@@ -80,6 +80,7 @@ pub use command::{
     Flags, Group, Growth, ImmediateCommand, InMulti, InScriptFn, IsShortFn, KeyFlag, KeyFlags, KeySpec,
     NoOpFn, ReadFn, Redaction, Route, SessionCommand, Work, WriteFn,
 };
+pub use config::write_config;
 pub use context::{Lookups, Read, UsedInputs, Write, WriteContext, read, read_within, write, write_or_block};
 pub use error::Error;
 pub use events::{Event, EventClass, EventClasses, Events, Message, PubsubEvent};

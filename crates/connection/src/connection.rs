@@ -34,6 +34,7 @@ use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::socket::note_failed_write;
 use crate::input::{Input, read_ahead};
 use crate::latch::{Latch, Timer};
 use crate::login_limits::LoginLimits;
@@ -286,13 +287,12 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                     () = &mut *killed => return Err(End::Killed),
                     () = drained_while_blocked(client, drain) => return Err(End::AfterReplies),
                     written = output.write_some(writer), if is_writable && !output.is_empty() => {
-                        let Ok(written) = written else {
+                        let Ok(written) = written.inspect_err(|error| note_failed_write(client, error)) else {
                             if client.is_blocked() {
                                 return Err(End::Disconnected);
                             }
                             // The next write fails too, once these requests have run.
                             is_writable = false;
-                            client.presence.note_left();
                             continue;
                         };
                         stats.writes.fetch_add(u64::from(written > 0), Relaxed);
@@ -327,7 +327,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                         }
                         if read == 0 {
                             *input_ended = true;
-                            client.note_input_ended();
+                            input.report_end(client);
                             if client.is_blocked() {
                                 // A blocked client that closed its side will not read the reply.
                                 return Err(End::Disconnected);
@@ -356,8 +356,11 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         if self.meter.is_short() && !self.unfinished {
             self.input.compact();
         }
+        // The client may have closed behind that input without ever seeing the error, and what runs of a pipeline must be
+        // its beginning.
+        let is_interrupted = self.session.has_dropped_write() && self.has_undecoded_input();
         self.take_output()?;
-        if flow == Flow::Close { Err(End::AfterReplies) } else { Ok(true) }
+        if flow == Flow::Close || is_interrupted { Err(End::AfterReplies) } else { Ok(true) }
     }
 
     /// Decodes up to `requests_max` requests. Returns whether the input buffer may hold further whole ones.

@@ -44,12 +44,21 @@ pub(crate) struct Input {
     /// When the buffer was last read into, and last needed its size.
     used: Instant,
     large_use: Instant,
+    /// The input has ended with a reset. The socket reports that only once.
+    was_reset: bool,
 }
 
 impl Input {
     pub(crate) fn new() -> Input {
         let now = Instant::now();
-        Input { bytes: BytesMut::new(), allocated: 0, received: 0, used: now, large_use: now }
+        Input {
+            bytes: BytesMut::new(),
+            allocated: 0,
+            received: 0,
+            used: now,
+            large_use: now,
+            was_reset: false,
+        }
     }
 
     /// Reads into the buffer. If `is_frugal`, the buffer grows only by what has arrived.
@@ -68,10 +77,9 @@ impl Input {
         let read = match read {
             // A TLS client has closed without `close_notify`. That can truncate only a request, which then does not run.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
-            // The client has closed with an unread reply. The requests that have arrived run, as after any close.
-            Err(error)
-                if matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe) =>
-            {
+            // The client has aborted, or has closed with an unread reply. The rule for late writes decides on its requests.
+            Err(error) if is_reset(&error) || error.kind() == io::ErrorKind::BrokenPipe => {
+                self.was_reset |= is_reset(&error);
                 0
             }
             read => read?,
@@ -97,6 +105,14 @@ impl Input {
         }
         let read = poll_fn(|context| self.poll_read(reader, context, false)).now_or_never();
         read?.ok().filter(|read| *read > 0)
+    }
+
+    /// Tells the client's entry how its input has ended.
+    pub(crate) fn report_end(&self, client: &ConnectedClient) {
+        client.note_input_ended();
+        if self.was_reset {
+            client.presence.note_reset();
+        }
     }
 
     /// Not inlined, so that other reads do not pay for its stack frame.
@@ -189,6 +205,11 @@ impl Input {
         let len = self.bytes.len();
         (len, self.allocated.max(self.bytes.capacity()).saturating_sub(len))
     }
+}
+
+/// Whether the client has reset the connection. After an orderly close, the reset that a reply provokes is a broken pipe.
+pub(crate) fn is_reset(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::ConnectionReset
 }
 
 /// Reads ahead while requests execute, up to the limit. Returns `None` after it has freed the buffer of a blocked client.

@@ -100,6 +100,7 @@ mutations! {
     // Connections.
     SetupRejected "setup-rejected" "a node that cannot serve rejects WATCH or a login, and keeps the connection"
     SilentRejected "silent-rejected" "a write without a reply is rejected, and its connection stays open"
+    SubscriberKept "subscriber-kept" "a node that is out keeps its subscribers"
     SwapGroups "swap-groups" "a connection's group is queued before its previous one"
     RunBehindDroppedGroup "run-behind-dropped-group" "a group runs although an earlier one of its connection was dropped"
     InvalidationDelayed "invalidation-delayed" "the invalidation of a client's own write waits for later replies"

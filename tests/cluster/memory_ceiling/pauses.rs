@@ -11,7 +11,7 @@ use super::{capped, term};
 use crate::doctor::wait_finding;
 
 const PAGES: usize = 150;
-const TRANSFER: &str = "apply is paused on the leader";
+const TRANSFER: &str = "the leader cannot serve";
 
 /// Fills nearly half of each node's memory.
 fn fill(cluster: &Cluster) {

@@ -5,11 +5,11 @@ use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::FutureExt;
-use quorate_engine::session::{Backend, OUTPUT_BYTES_PAUSE};
+use quorate_engine::session::{Backend, ConnectedClient, OUTPUT_BYTES_PAUSE};
 use tokio::io::AsyncRead;
 
 use super::{Connection, End, Event, ack_deliveries, server_context};
-use crate::input::READ_AHEAD_BYTES_MAX;
+use crate::input::{READ_AHEAD_BYTES_MAX, is_reset};
 use crate::output::{Output, Writer};
 
 impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
@@ -55,11 +55,22 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         Ok(())
     }
 
+    /// Returns whether the client has sent more than the requests that are decoded.
+    pub(super) fn has_undecoded_input(&mut self) -> bool {
+        if self.input.bytes.is_empty() && !self.input_ended {
+            let read = poll_fn(|context| self.input.poll_read(&mut self.reader, context, true));
+            if let Some(read) = read.now_or_never() {
+                self.on_read(read.or(Ok(0)));
+            }
+        }
+        !self.input.bytes.is_empty()
+    }
+
     pub(super) fn on_read(&mut self, read: io::Result<usize>) -> Event {
         let Ok(read) = read else { return Event::End(End::Disconnected) };
         if read == 0 {
             self.input_ended = true;
-            self.client.note_input_ended();
+            self.input.report_end(&self.client);
         }
         self.active = self.now();
         self.input.record_read(self.active);
@@ -70,7 +81,9 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
     }
 
     pub(super) fn on_write(&mut self, written: io::Result<usize>) -> Result<(), End> {
-        let Ok(written) = written else { return self.on_failed_write() };
+        let Ok(written) = written.inspect_err(|error| note_failed_write(&self.client, error)) else {
+            return self.on_failed_write();
+        };
         if written > 0 {
             self.active = self.now();
             self.meter.note_written();
@@ -81,4 +94,9 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         stats.output_bytes.fetch_add(written as u64, Relaxed);
         ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer)
     }
+}
+
+/// Tells the client's entry that it has left. The write has consumed a reset, so no read will report it.
+pub(super) fn note_failed_write(client: &ConnectedClient, error: &io::Error) {
+    if is_reset(error) { client.presence.note_reset() } else { client.presence.note_left() }
 }

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
@@ -19,6 +19,7 @@ use super::late_writes::stalls::Stalls;
 use super::latency::LatencyMonitor;
 use super::long_commands::LongCommands;
 use super::node_memory::NodeMemory;
+use super::outage::OutageState;
 use super::pause::Pause;
 use super::permissions::Denials;
 use super::push_queue::OutputLimits;
@@ -94,8 +95,8 @@ pub struct ServerContext {
     pub(crate) key_accesses: KeyAccesses,
     /// The replies to `TIME`.
     pub(crate) time: ReportedTime,
-    /// Whether the node has been unable to serve for some time, so that its clients must use another one.
-    pub(crate) has_outage: AtomicBool,
+    /// Whether the node's clients must use another one.
+    pub(crate) outage: OutageState,
     /// A sample of the requested keys.
     pub(crate) key_sampler: KeySampler,
     /// Calls of commands that Redis does not have.
@@ -181,7 +182,7 @@ impl ServerContext {
             saves: SaveStatus::default(),
             key_accesses: KeyAccesses::default(),
             time: ReportedTime::default(),
-            has_outage: AtomicBool::new(false),
+            outage: OutageState::default(),
             key_sampler: KeySampler::default(),
             unknown_commands: UnknownCommands::default(),
             denials: Denials::default(),

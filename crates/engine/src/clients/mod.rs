@@ -22,6 +22,7 @@ pub(crate) mod memory;
 pub(crate) mod migrate_locks;
 pub(crate) mod node_memory;
 pub(crate) mod notifications;
+pub(crate) mod outage;
 pub(crate) mod outcomes;
 pub(crate) mod partial_scripts;
 pub(crate) mod pause;

@@ -81,6 +81,8 @@ pub struct ConnectedClient {
     user: Mutex<Arc<User>>,
     /// Signals that its user's permissions changed, so that a blocked request is checked again.
     pub(crate) permissions_changed: Notify,
+    /// The application calls its session directly, without a connection.
+    is_direct_caller: AtomicBool,
     /// Its requests are being executed.
     executing: AtomicBool,
     /// It closes after the current requests, for example because its user was deleted.
@@ -98,8 +100,6 @@ pub struct ConnectedClient {
     pub(crate) closing: AtomicBool,
     /// It was last told that this node is a replica, only because of an outage.
     pub(crate) has_outage_role: AtomicBool,
-    /// Whether its last `INFO` or `ROLE` showed this node as a master. Sentinel clients check that when they connect.
-    pub(crate) has_master_role: AtomicBool,
     pub(crate) blocking: BlockingState,
     /// The client has closed its sending side. A blocked client then counts as disconnected.
     pub input_ended: AtomicBool,
@@ -224,6 +224,7 @@ impl ClientRegistry {
             names: Mutex::default(),
             user: Mutex::new(Arc::clone(Users::default().default_user())),
             permissions_changed: Notify::new(),
+            is_direct_caller: AtomicBool::new(false),
             executing: AtomicBool::new(false),
             revoked: AtomicBool::new(false),
             last_command: AtomicU32::new(0),
@@ -237,7 +238,6 @@ impl ClientRegistry {
             no_touch: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             has_outage_role: AtomicBool::new(false),
-            has_master_role: AtomicBool::new(false),
             blocking: BlockingState::default(),
             input_ended: AtomicBool::new(false),
             presence: Presence::new(Arc::clone(&self.stalls)),
@@ -378,6 +378,18 @@ impl ConnectedClient {
 
     pub(crate) fn is_revoked(&self) -> bool {
         self.revoked.load(SeqCst)
+    }
+
+    pub(crate) fn set_direct_caller(&self, is_direct: bool) {
+        self.is_direct_caller.store(is_direct, Relaxed);
+    }
+
+    pub(crate) fn is_direct_caller(&self) -> bool {
+        self.is_direct_caller.load(Relaxed)
+    }
+
+    pub(super) fn is_executing(&self) -> bool {
+        self.executing.load(SeqCst)
     }
 
     pub(crate) fn set_executing(&self, executing: bool) {

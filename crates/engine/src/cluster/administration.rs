@@ -49,8 +49,8 @@ pub(crate) trait LocalNode: Send + Sync + 'static {
     fn report(&self) -> NodeReport;
     /// By how many milliseconds each voter's wall clock is ahead of the cluster time, as far as this node knows.
     fn clocks_ahead(&self) -> BTreeMap<u64, i64>;
-    /// Returns whether apply is paused at the memory limit, or behind a command whose length has caused an outage.
-    fn is_apply_paused(&self) -> bool;
+    /// Returns whether apply is paused at the memory limit, or the node has announced an outage.
+    fn is_held_up(&self) -> bool;
     /// Starts or ends draining. Returns `false` if nothing changed.
     fn drain(&self, on: bool) -> bool;
     /// Returns the addresses that this node advertises.

@@ -19,6 +19,7 @@ use crate::cluster::formation::{self, AssignedIdentity, FormRequest, Membership,
 use crate::membership::{growth, rules};
 use crate::replication::peers::Peers;
 use crate::services::restore::{PendingRestore, Restore};
+use crate::session::ServerContext;
 
 fn identity_of(directory: &DataDir) -> PeerIdentity {
     PeerIdentity {
@@ -66,6 +67,7 @@ pub(crate) struct Bootstrap {
     /// The FORM of a peer.
     formed: mpsc::Receiver<FormRequest>,
     config: Arc<NodeConfig>,
+    context: Arc<ServerContext>,
     peers: Peers,
     lifecycle: Arc<Lifecycle>,
     storage: Arc<Storage>,
@@ -85,6 +87,7 @@ impl Bootstrap {
         Bootstrap {
             formed,
             config: common.config.clone(),
+            context: common.context.clone(),
             peers: common.peers.clone(),
             lifecycle: lifecycle.clone(),
             storage: storage.clone(),

@@ -22,6 +22,7 @@ use crate::host::allocator::Allocator;
 use crate::host::binding::BindAddress;
 use crate::host::clock::{SystemClock, WallClock};
 use crate::membership::admin::Addresses;
+use crate::replication::health;
 use crate::requests::batcher::Limits;
 use crate::services::declared::DeclaredFiles;
 use crate::services::managed::ManagedMembership;
@@ -125,6 +126,11 @@ impl From<NodeOptions> for NodeConfig {
 }
 
 impl NodeConfig {
+    /// How long a step of a request may be overdue before the node is not ready.
+    pub(crate) fn readiness_timeout(&self) -> Duration {
+        health::timeout(self.options.staleness_max, self.options.limits.hold, self.options.election)
+    }
+
     /// In a simulation, nothing may depend on the real host or process.
     pub(crate) fn is_simulated(&self) -> bool {
         matches!(self.executor, Executor::Later(_))

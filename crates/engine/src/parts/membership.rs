@@ -147,7 +147,9 @@ impl Member {
         PeerReport {
             node: self.status.report(),
             leader_priority: self.config.settings.leader_priority,
-            is_paused: self.status.is_apply_paused(),
+            is_paused: self.status.is_held_up(),
+            is_unsteady: self.status.is_unsteady(),
+            is_leaderless: self.status.is_leaderless(),
             disk: self.peers.disks.own(),
             unreachable_voters: self.cluster.get().map_or(0, |cluster| cluster.unreachable_voters()),
             snapshot_ticket: self.replication.get().and_then(|running| running.raft().snapshot_ticket()),

@@ -22,7 +22,6 @@ use super::{Common, NodeConfig, Storage, Tasks};
 use crate::apply::shared::{NEVER_DUE, SharedState, Standing};
 use crate::membership::rules;
 use crate::replication::forwarding::Forwarder;
-use crate::replication::health::timeout as readiness_timeout;
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::leader_probe::LeaderProbe;
 use crate::replication::ledger;
@@ -67,11 +66,11 @@ impl Replication {
         let options = &config.options;
         let source =
             ReadIndexSource::new(raft.clone(), leader.clone(), shared.clone(), peers.clone(), clock.clone());
-        let timeout = readiness_timeout(options.staleness_max, options.limits.hold, options.election);
+        let timeout = config.readiness_timeout();
         let probe = LeaderProbe::new(source.clone(), batcher.clone(), options.staleness_max, timeout);
         Replication {
             identity: peers.transport().identity(),
-            read_index: ReadIndexQueue::new(options.limits.hold),
+            read_index: ReadIndexQueue::new(options.limits.hold, common.context.clone()),
             source,
             probe: Arc::new(probe),
             progress: Progress::default(),

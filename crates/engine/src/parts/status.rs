@@ -9,10 +9,10 @@ mod outages;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_mutations::Mutation;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +22,7 @@ use super::{
     Common, Departure, Lifecycle, NodeConfig, Phase, REMOVED, ReplicationCell, Stage, Storage, Tasks,
 };
 use crate::apply::shared::SharedState;
+use crate::clients::outage::Outage;
 use crate::cluster::LocalNode;
 use crate::cluster::formation::Membership;
 use crate::membership::admin::{Addresses, NodeReport};
@@ -42,6 +43,8 @@ pub(crate) struct Status {
     allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
     /// The last leader that was reported to a client, or 0.
     last_leader: AtomicU64,
+    /// When the node was last found unready, or halfway to that.
+    last_delay: Mutex<Instant>,
     config: Arc<NodeConfig>,
     context: Arc<ServerContext>,
     shared: Arc<SharedState>,
@@ -61,6 +64,7 @@ impl Status {
         Status {
             allocated_bytes: OnceLock::new(),
             last_leader: AtomicU64::new(0),
+            last_delay: Mutex::new(Instant::now()),
             config: common.config.clone(),
             context: common.context.clone(),
             shared: common.shared.clone(),
@@ -182,10 +186,8 @@ impl LocalNode for Status {
         self.replication.get().map(|replication| replication.clocks_ahead()).unwrap_or_default()
     }
 
-    fn is_apply_paused(&self) -> bool {
-        self.context.memory.pauses.is_paused()
-            || (self.context.has_outage.load(Relaxed)
-                && matches!(self.health(), Err(NotReady::LongCommand { .. })))
+    fn is_held_up(&self) -> bool {
+        self.context.memory.pauses.is_paused() || self.context.outage.stage() >= Outage::Announced
     }
 
     fn drain(&self, on: bool) -> bool {

@@ -3,7 +3,6 @@
 //!
 //! Except after a shutdown, the process keeps running, to report the cause.
 
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -172,8 +171,9 @@ impl Supervisor {
         let Supervisor { context, blocked, .. } = self;
         self.lifecycle.advance(transition);
         // The task that publishes outages stops too.
-        context.has_outage.store(true, Relaxed);
-        // No message and no element will arrive any more, and only a disconnect shows their clients that.
+        context.outage.set_final();
+        context.clients.disconnect_listeners();
+        // No message and no element will arrive any more, also for in-process callers.
         context.notifications.enqueue(vec![Notification::Gap], || context.tunables().output_limits);
         blocked.close();
         self.close_writes();

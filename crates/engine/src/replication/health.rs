@@ -216,37 +216,50 @@ impl Health {
         self.received.record(now, position.received, BOTTLENECK_TIMEOUT);
         self.committed.record(now, position.committed, BOTTLENECK_TIMEOUT);
         self.disconnected_since = (!position.can_forward).then(|| self.disconnected_since.unwrap_or(now));
-        self.is_lagging = self.lags(now, position);
+        self.is_lagging = self.lags(now, position, self.timeout);
     }
 
     /// Whether a read index has arrived within the timeout.
     pub(crate) fn has_quorum(&self, now: Instant) -> bool {
-        self.confirmed.is_some_and(|at| now - at <= self.timeout)
+        self.is_confirmed(now, self.timeout)
+    }
+
+    fn is_confirmed(&self, now: Instant, timeout: Duration) -> bool {
+        self.confirmed.is_some_and(|at| now - at <= timeout)
     }
 
     /// Finds the first overdue step.
     pub(crate) fn check(&self, now: Instant, position: &Position) -> Result<(), NotReady> {
-        if !self.has_quorum(now) {
+        self.check_within(now, position, self.timeout)
+    }
+
+    /// Whether a step is halfway to being overdue.
+    pub(crate) fn is_delayed(&self, now: Instant, position: &Position) -> bool {
+        self.check_within(now, position, self.timeout / 2).is_err()
+    }
+
+    fn check_within(&self, now: Instant, position: &Position, timeout: Duration) -> Result<(), NotReady> {
+        if !self.is_confirmed(now, timeout) {
             return Err(position.leader.map_or(NotReady::NoLeader, |leader| NotReady::NoQuorum { leader }));
         }
         let commit = self.commits.latest().max(position.committed).max(position.applied);
-        if self.lags(now, position) {
+        if self.lags(now, position, timeout) {
             let bottleneck = self.bottleneck(now, position);
             return Err(NotReady::Lagging { entries: commit - position.applied, bottleneck });
         }
-        if self.term == position.term && commit < self.appends.before(now, self.timeout) {
+        if self.term == position.term && commit < self.appends.before(now, timeout) {
             return Err(NotReady::CommitStalled { index: commit + 1 });
         }
         let disconnected_since = self.disconnected_since.filter(|_| !position.can_forward);
         let mut waiting = position.oldest_batch.into_iter().chain(disconnected_since);
-        if waiting.any(|since| now - since > self.timeout) {
+        if waiting.any(|since| now - since > timeout) {
             return Err(position.leader.map_or(NotReady::NoLeader, |_| NotReady::WritesStalled));
         }
         Ok(())
     }
 
-    fn lags(&self, now: Instant, position: &Position) -> bool {
-        let allowed = if self.is_lagging { self.timeout / 2 } else { self.timeout };
+    fn lags(&self, now: Instant, position: &Position, timeout: Duration) -> bool {
+        let allowed = if self.is_lagging { self.timeout / 2 } else { timeout };
         position.applied < self.commits.before(now, allowed)
     }
 
@@ -357,6 +370,20 @@ mod tests {
         };
         let results = run(25, |now, _| (Some(100 + now), 100 + now, at(100 + now - lag(now))));
         assert_eq!(unready(&results), Vec::from_iter(10..20));
+    }
+
+    #[test]
+    fn a_step_is_delayed_at_half_the_timeout() {
+        let (mut health, start) = (Health::new(TIMEOUT), Instant::now());
+        let mut second = |second| {
+            let now = start + Duration::from_secs(second);
+            health.confirm(now, 9);
+            (health.is_delayed(now, &at(1)), health.check(now, &at(1)).is_ok())
+        };
+        assert_eq!(
+            [0, 2, 3, 5].map(&mut second),
+            [(false, true), (false, true), (true, true), (true, false)]
+        );
     }
 
     #[test]

@@ -107,6 +107,12 @@ impl LeaderProbe {
         result.map_err(|cause| cause.given_disk_lag(self.disk_lag.load(Relaxed)))
     }
 
+    /// Whether a step of a request is halfway to being overdue.
+    pub(crate) fn is_delayed(&self) -> bool {
+        let position = self.position();
+        self.state.lock().health.is_delayed(Instant::now(), &position)
+    }
+
     /// Probes until it is dropped.
     pub(crate) async fn run(&self) {
         let ReadIndexSource { raft, peers, shared, .. } = &self.source;

@@ -8,6 +8,7 @@ pub(crate) mod leader;
 pub(crate) mod leader_probe;
 pub(crate) mod lease_reads;
 pub(crate) mod ledger;
+pub(crate) mod out;
 pub(crate) mod peers;
 pub(crate) mod progress;
 pub(crate) mod read_index;

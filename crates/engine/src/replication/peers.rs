@@ -33,6 +33,8 @@
 //! Infrequent messages are JSON, so that nodes of neighbouring versions can form a cluster and be administered: unknown
 //! fields are ignored, and missing ones have defaults. An undecodable response is an error, never a panic.
 
+mod report;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,11 +50,14 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub(crate) use self::report::PeerReport;
+use self::report::Readiness;
 use crate::apply::divergence::Check;
 use crate::membership::admin::{Addresses, Call, Done, NodeReport, Refusal, RefusalKind};
 use crate::membership::introductions::Introductions;
 use crate::membership::lineage::{Lineage, RestoreStatus};
-use crate::replication::full_disks::{DiskReport, FullDisks};
+use crate::replication::full_disks::FullDisks;
+use crate::replication::out::PeerState;
 use crate::replication::read_index::ReadIndex;
 
 pub(crate) const PING: u8 = USER_KIND_MIN;
@@ -221,34 +226,6 @@ pub(crate) struct Invitation {
     pub(crate) through: String,
 }
 
-/// A node's report to its peers: the public report, and further fields that older versions neither send nor read.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct PeerReport {
-    #[serde(flatten)]
-    pub(crate) node: NodeReport,
-    #[serde(default)]
-    pub(crate) leader_priority: u64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) disk: Option<DiskReport>,
-    /// How many voters do not reply to its pings.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub(crate) unreachable_voters: usize,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) snapshot_ticket: Option<u64>,
-    /// Whether apply is paused at its memory limit.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_paused: bool,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) site: String,
-    /// From a leader with a quorum: the age of each copy that is behind, as pairs of node id and milliseconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) copy_ages_ms: Option<Vec<(u64, u64)>>,
-}
-
-fn is_zero(count: &usize) -> bool {
-    *count == 0
-}
-
 /// Whether another node keeps up with the log.
 #[derive(Debug, Clone, Copy)]
 struct Pace {
@@ -272,8 +249,7 @@ impl Pace {
 pub(crate) struct Peers {
     transport: Transport,
     last_pong: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
-    /// Nodes that last reported that they take no clients, because they are starting, draining or partitioned.
-    unready: Arc<Mutex<BTreeSet<NodeId>>>,
+    readiness: Arc<Mutex<BTreeMap<NodeId, Readiness>>>,
     /// Nodes whose process has ended, until they reply again (`parts::clients::departures`).
     dead: watch::Sender<BTreeSet<NodeId>>,
     paces: Arc<Mutex<BTreeMap<NodeId, Pace>>>,
@@ -301,7 +277,7 @@ impl Peers {
         Peers {
             transport,
             last_pong: Arc::default(),
-            unready: Arc::default(),
+            readiness: Arc::default(),
             dead: watch::Sender::default(),
             paces: Arc::default(),
             settings: Arc::default(),
@@ -373,24 +349,27 @@ impl Peers {
 
     /// Returns whether a node last reported that it takes clients.
     pub(crate) fn is_ready(&self, node: NodeId) -> bool {
-        !self.unready.lock().contains(&node)
+        self.readiness.lock().get(&node).is_none_or(|readiness| readiness.takes_clients)
+    }
+
+    /// Returns a node's state, if it has reported one within `LIVENESS_TIMEOUT` and still runs.
+    pub(crate) fn state(&self, node: NodeId) -> PeerState {
+        let last = self.readiness.lock().get(&node).copied();
+        let recent = last.filter(|last| last.received.elapsed() < LIVENESS_TIMEOUT && !self.is_dead(node));
+        recent.map_or(PeerState::Unavailable, |readiness| readiness.state)
     }
 
     /// Records a node's readiness and, if it leads, the end of its log.
-    pub(crate) fn note_readiness(&self, node: NodeId, report: &NodeReport) {
-        if report.leader == Some(node.0) {
+    pub(crate) fn note_readiness(&self, node: NodeId, report: &PeerReport) {
+        let NodeReport { leader, term, last_log, .. } = report.node;
+        if leader == Some(node.0) {
             let mut known = self.leader_log.lock();
             // A deposed leader may not know it yet.
-            if known.is_none_or(|(_, term, _)| term <= report.term) {
-                *known = Some((node, report.term, report.last_log));
+            if known.is_none_or(|(_, known_term, _)| known_term <= term) {
+                *known = Some((node, term, last_log));
             }
         }
-        let mut closed = self.unready.lock();
-        if report.ready && !report.draining {
-            closed.remove(&node);
-        } else {
-            closed.insert(node);
-        }
+        self.readiness.lock().insert(node, Readiness::of(report, Instant::now()));
     }
 
     /// Returns whether a node has replied to a ping within `span`.

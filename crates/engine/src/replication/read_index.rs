@@ -46,6 +46,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::apply::shared::SharedState;
+use crate::clients::context::ServerContext;
 use crate::host::clock::{self, SharedClock};
 use crate::replication::leader::Leader;
 use crate::replication::lease_reads::LeaseReads;
@@ -58,6 +59,8 @@ use crate::requests::group::Failure;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The pause after a failed attempt, unless the leader changes first.
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
+/// How often the reads on a lagging node check whether it still works towards their index.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// The reply to a read whose confirmed read index this node has not applied in time.
 pub(crate) const BEHIND: &str =
     "CLUSTERDOWN This node is too far behind the leader to reply in time; the command was not executed";
@@ -94,6 +97,7 @@ pub(crate) struct ReadIndexQueue {
     queue: Mutex<Queue>,
     wake: Notify,
     hold: Duration,
+    context: Arc<ServerContext>,
     /// From each request for a read index until that index is applied.
     pub(crate) latency: LatencyHistogram,
 }
@@ -108,11 +112,12 @@ struct Queue {
 }
 
 impl ReadIndexQueue {
-    pub(crate) fn new(hold: Duration) -> Arc<ReadIndexQueue> {
+    pub(crate) fn new(hold: Duration, context: Arc<ServerContext>) -> Arc<ReadIndexQueue> {
         Arc::new(ReadIndexQueue {
             queue: Mutex::default(),
             wake: Notify::new(),
             hold,
+            context,
             latency: LatencyHistogram::default(),
         })
     }
@@ -193,7 +198,9 @@ impl ReadIndexQueue {
                 }
                 if let Some(read_index) = confirmed {
                     // Keep this index: a newer one would be further ahead, and a lagging node would never reach any.
-                    let lagging = release_late(source.clone(), read_index, requested, waiters, self.hold);
+                    let lagging =
+                        LateReads { source: source.clone(), context: self.context.clone(), hold: self.hold }
+                            .release(read_index, requested, waiters);
                     tokio::spawn(stop.clone().run_until_cancelled_owned(lagging));
                     break;
                 }
@@ -202,8 +209,9 @@ impl ReadIndexQueue {
                 waiters.append(&mut more);
                 wants_lease |= want_lease;
                 let now = Instant::now();
-                let (late, patient): (Vec<_>, Vec<_>) =
-                    waiters.into_iter().partition(|(since, _)| now - *since >= self.hold);
+                let (late, patient): (Vec<_>, Vec<_>) = waiters.into_iter().partition(|(since, _)| {
+                    now - *since >= self.hold || self.context.outage.interrupts(*since)
+                });
                 for (_, waiter) in late {
                     let _ = waiter.send(Err(Failure::Refused(NO_LEADER.into())));
                 }
@@ -227,20 +235,41 @@ impl ReadIndexQueue {
     }
 }
 
-/// Releases reads, oldest first, once their index is applied, or rejects each after `hold`.
-async fn release_late(
+/// The wait of reads whose index is confirmed, and which this node is slow to apply.
+struct LateReads {
     source: ReadIndexSource,
-    read_index: ReadIndex,
-    requested: Instant,
-    waiters: Vec<PendingRead>,
+    context: Arc<ServerContext>,
     hold: Duration,
-) {
-    for (since, waiter) in waiters {
-        let reached = tokio::time::timeout(
-            hold.saturating_sub(since.elapsed()),
-            source.wait_applied(read_index, requested),
-        );
-        let _ = waiter.send(reached.await.map_err(|_| Failure::Refused(BEHIND.into())));
+}
+
+impl LateReads {
+    /// Releases reads, oldest first, once their index is applied. Rejects each after `hold`, unless it only waits its turn.
+    async fn release(self, read_index: ReadIndex, requested: Instant, mut waiters: Vec<PendingRead>) {
+        let mut reached = std::pin::pin!(self.source.wait_applied(read_index, requested));
+        while !waiters.is_empty() {
+            let applied = self.source.shared.applied();
+            if let Ok(time) = tokio::time::timeout(PROGRESS_INTERVAL, &mut reached).await {
+                return waiters.into_iter().for_each(|(_, waiter)| drop(waiter.send(Ok(time))));
+            }
+            let is_working = self.is_working_towards(read_index.index, applied);
+            let is_late = |(since, _): &mut PendingRead| {
+                !is_working && since.elapsed() >= self.hold || self.context.outage.interrupts(*since)
+            };
+            for (_, late) in waiters.extract_if(.., is_late) {
+                let _ = late.send(Err(Failure::Refused(BEHIND.into())));
+            }
+        }
+    }
+
+    /// Whether the node has all entries up to `index`, and runs their commands, of which none is long. Redis too lets a read
+    /// wait behind any number of those, and workers exit at `-BUSY`. `applied` is the index at the previous check.
+    fn is_working_towards(&self, index: u64, applied: u64) -> bool {
+        let ReadIndexSource { raft, shared, .. } = &self.source;
+        let longest = self.context.long_commands.longest();
+        raft.metrics().committed.is_some_and(|committed| committed.index >= index)
+            && (shared.is_busy() || shared.applied() > applied)
+            && !self.context.memory.pauses.is_paused()
+            && longest.is_none_or(|command| Duration::from_millis(command.running_ms) < self.hold / 2)
     }
 }
 
@@ -413,7 +442,10 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn waiting_reads_are_rejected_when_the_node_stops() {
         let (node, source) = start(Suspended::default()).await;
-        let (queue, stop) = (ReadIndexQueue::new(Duration::from_secs(10)), CancellationToken::new());
+        let (queue, stop) = (
+            ReadIndexQueue::new(Duration::from_secs(10), Arc::new(ServerContext::new(Default::default()))),
+            CancellationToken::new(),
+        );
         stop.cancel();
         let refused = Err(Failure::Refused(STOPPING.into()));
         // The first one waits before the task has run at all.

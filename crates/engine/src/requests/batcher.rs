@@ -114,6 +114,10 @@ struct Inner {
 }
 
 impl Inner {
+    fn timeout_error(&self) -> &'static str {
+        if self.link.is_some() { TIMED_OUT } else { NO_LEADER }
+    }
+
     fn bytes_in_flight(&self) -> usize {
         self.in_flight.iter().map(|open| open.bytes).sum()
     }
@@ -447,7 +451,7 @@ impl Batcher {
         let is_due = |waiting: &mut PendingGroup| self.late.wait(waiting, now).age() >= self.limits.hold;
         while let Some(waiting) = inner.queued.pop_front_if(is_due) {
             inner.queued_bytes -= waiting.bytes;
-            self.late.reject(waiting, if inner.link.is_some() { TIMED_OUT } else { NO_LEADER });
+            self.late.reject(waiting, inner.timeout_error());
         }
         inner.in_flight.iter_mut().for_each(|open| open.expire(now, self.limits.hold, &self.late));
         for waiting in mem::take(&mut inner.queued) {
@@ -459,6 +463,24 @@ impl Batcher {
                 }
             }
         }
+        drop(inner);
+        self.space_freed.notify_waiters();
+    }
+
+    /// Ends the writes of all connections, because the node is out. Queued ones are rejected. The outcome of those in flight
+    /// is unknown, so their connections are closed.
+    pub(crate) fn interrupt(&self) {
+        let mut inner = self.lock();
+        for waiting in mem::take(&mut inner.queued) {
+            if waiting.connection().is_some() {
+                inner.queued_bytes -= waiting.bytes;
+                self.late.reject(waiting, inner.timeout_error());
+            } else {
+                inner.queued.push_back(waiting);
+            }
+        }
+        let in_flight = inner.in_flight.iter().flat_map(|open| &open.groups);
+        in_flight.filter_map(PendingGroup::connection).for_each(|client| client.kill());
         drop(inner);
         self.space_freed.notify_waiters();
     }

@@ -8,6 +8,7 @@ use quorate_commands::{Args, Command, Error, Flag, InMulti, Route};
 use super::Session;
 use super::backend::{Admission, Backend};
 use super::unavailable::{Rejection, runs_while_loading};
+use crate::clients::outage::Outage;
 
 const MEMORY_PRESSURE: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: see INFO memory for what \
      uses it, then give the voters more memory, or run quorate backup and delete data";
@@ -44,6 +45,12 @@ impl<B: Backend> Session<B> {
         }
         self.check_subscribed_mode(command)?;
         let admission = self.backend.admission();
+        if self.is_sent_away(Outage::Enforced)
+            && !admission.is_unsettled()
+            && let Some(text) = self.outage_rejection(command, args)
+        {
+            return Err(Rejection::Unavailable(command, text));
+        }
         match admission {
             // A client that is already admitted or trusted waits for a leader, as during any election.
             Admission::Open | Admission::Draining | Admission::NoLeader => Ok(command),
@@ -51,9 +58,6 @@ impl<B: Backend> Session<B> {
                 Ok(command)
             }
             Admission::Loading | Admission::Removed => {
-                if admission == Admission::Removed {
-                    self.return_to_sentinel();
-                }
                 Err(unavailable(admission.refusal().unwrap_or_default()))
             }
             Admission::OutOfMemory if self.needs_memory(command, false) => Err(Error::OutOfMemory.into()),

@@ -20,6 +20,7 @@ use super::context::ServerContext;
 use crate::apply::summary::DataSummary;
 use crate::clients::blocked::Reader;
 use crate::clients::late_writes::rule::Arrival;
+use crate::clients::outage::Outage;
 use crate::membership::admin::{Durability, Role};
 use crate::replication::health::NotReady;
 use crate::requests::chain::ChainLink;
@@ -256,6 +257,12 @@ pub trait Backend: Send + Sync + 'static {
     /// The reason why it cannot.
     fn readiness(&self) -> Result<(), NotReady> {
         Ok(())
+    }
+
+    /// Whether the node is out, so that its clients must use another one.
+    #[doc(hidden)]
+    fn is_out(&self) -> bool {
+        self.context().outage.stage() != Outage::None && self.readiness().is_err()
     }
 
     /// Takes a snapshot on this node, and returns once it is durable. An error's text is sent to the client, and has no

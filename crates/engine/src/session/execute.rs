@@ -264,6 +264,10 @@ impl<B: Backend> Session<B> {
             Route::Session(SessionCommand::Exec) => Box::pin(self.exec(command, request, style)).await,
             Route::Write(_) if blocks => Box::pin(self.execute_blocking_write(command, request, style)).await,
             Route::Read(_) if blocks => Box::pin(self.execute_blocking_read(command, &request, style)).await,
+            Route::Read(_) if self.is_for_monitor(command) => {
+                self.config_get_locally(&request, stats, silent);
+                Step::Taken
+            }
             Route::Read(_) => {
                 self.push_tracking_slots(std::iter::once((command, &request)));
                 let caller = self.login.caller(command);
@@ -319,7 +323,8 @@ impl<B: Backend> Session<B> {
         command.may_write() && !(command.runs_script && declares_none())
     }
 
-    /// Returns the request's command, or rejects the request. `None` if earlier writes may free the memory that it needs.
+    /// Returns the request's command, or rejects the request. `None` if earlier requests must complete first: their
+    /// writes may free the memory that it needs, or its rejection may close the connection.
     fn resolve_command(
         &mut self,
         request: &Request,
@@ -331,6 +336,7 @@ impl<B: Backend> Session<B> {
             Err(Rejection::Error(Error::OutOfMemory)) if may_wait && self.has_outstanding_writes() => {
                 Ok(None)
             }
+            Err(Rejection::Unavailable(..)) if self.has_outstanding() => Ok(None),
             Err(rejection) => Err(self.reply_to_rejection(Args::new(&args), rejection)),
         }
     }

@@ -26,7 +26,9 @@ use crate::apply::applier::Applier;
 use crate::apply::shared::SharedState;
 use crate::clients::blocked::{BlockedClients, Reader};
 use crate::clients::late_writes::rule::Arrival;
+use crate::clients::outage::Outage;
 use crate::host::clock::unix_time;
+use crate::replication::health::NotReady;
 use crate::requests::batcher::{Batcher, LeaderLink};
 use crate::requests::chain::ChainLink;
 use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
@@ -177,6 +179,12 @@ impl InMemoryBackend {
     /// Sets whether requests are accepted.
     pub fn set_admission(&self, admission: Admission) {
         *self.admission.lock() = admission;
+    }
+
+    /// Starts or ends an outage, as after `hold-max` without a leader.
+    #[doc(hidden)]
+    pub fn set_out(&self, is_out: bool) {
+        self.context.outage.set_stage(if is_out { Outage::Enforced } else { Outage::None });
     }
 
     /// Bounds the clients' share of memory, which a node without a memory limit does not.
@@ -344,6 +352,10 @@ impl Backend for InMemoryBackend {
 
     fn admission(&self) -> Admission {
         *self.admission.lock()
+    }
+
+    fn readiness(&self) -> Result<(), NotReady> {
+        if self.context.outage.stage() == Outage::None { Ok(()) } else { Err(NotReady::NoLeader) }
     }
 
     async fn snapshot(&self) -> Result<(), String> {

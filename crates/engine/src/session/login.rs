@@ -101,6 +101,7 @@ impl Login {
         self.awaits_startup = false;
         self.authenticate(client, Arc::clone(Users::default().default_user()));
         self.trust = Some(trust);
+        client.set_direct_caller(self.is_direct_caller());
     }
 
     pub(super) fn defer_protected_mode(&mut self, tunables: &Tunables) {

@@ -49,6 +49,7 @@ mod migrate;
 mod monitor;
 mod multi;
 mod no_ops;
+mod outage;
 mod output;
 mod pending;
 mod psync;
@@ -296,6 +297,13 @@ impl<B: Backend> Session<B> {
     #[doc(hidden)]
     pub fn has_unavailable_error(&self) -> bool {
         self.output.has_unavailable_error
+    }
+
+    /// Whether those replies report a write that an outage has kept from running. Input that was sent before them must not
+    /// run without it.
+    #[doc(hidden)]
+    pub fn has_dropped_write(&self) -> bool {
+        self.output.has_dropped_write
     }
 
     /// Takes the output in order, in as few chunks as possible without copying large ones. Call

@@ -20,6 +20,8 @@ pub(super) struct Output {
     is_urgent: bool,
     /// It reports a request that the node could not serve.
     pub(super) has_unavailable_error: bool,
+    /// That request is a write, which an outage has kept from running.
+    pub(super) has_dropped_write: bool,
     mode: ReplyMode,
 }
 
@@ -42,6 +44,7 @@ impl Output {
             allowance_bytes: OUTPUT_BYTES_PAUSE,
             is_urgent: false,
             has_unavailable_error: false,
+            has_dropped_write: false,
             mode: ReplyMode::On,
         }
     }
@@ -122,7 +125,7 @@ impl Output {
     #[inline]
     pub(super) fn take(&mut self, client: &ConnectedClient, context: &ServerContext) -> Vec<Bytes> {
         self.finish_chunk(client, context);
-        (self.is_urgent, self.has_unavailable_error) = (false, false);
+        (self.is_urgent, self.has_unavailable_error, self.has_dropped_write) = (false, false, false);
         std::mem::take(&mut self.chunks)
     }
 

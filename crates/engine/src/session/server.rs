@@ -39,7 +39,9 @@ impl<B: Backend> Session<B> {
             reply.bulk(b"slave");
             reply.bulk(host.as_bytes());
             reply.integer(port);
-            reply.bulk(if master.is_link_up { b"connected" } else { b"connect" });
+            let (state, offset) =
+                if master.link_down_time.is_none() { ("connected", offset) } else { ("connect", -1) };
+            reply.bulk(state.as_bytes());
             reply.integer(offset);
             return;
         }

@@ -9,9 +9,10 @@
 //! | starts, later | run | wait for `hold-max`, then close | error |
 //! | starts, and has had no leader for `hold-max` | run | the same, but a login closes at once | error |
 //! | lacks a quorum, lags or is busy | run | run, or wait for `hold-max` and close | run, or wait and error |
-//! | was removed | run | run or close | run or error |
+//! | is [out](super::outage) | run | run or close | run, or error and close; a blocking command only closes |
 //!
-//! Invariant: an error that `CLIENT REPLY` would suppress closes the connection too. So does one that cannot be written.
+//! Invariant: an error that `CLIENT REPLY` would suppress closes the connection too. So does one that cannot be written,
+//! and a dropped write with further input behind it.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -26,8 +27,12 @@ use super::connection::hello_logs_in;
 use super::execute::{ArgList, Step};
 use super::multi::Multi;
 use super::{Flow, PROTECTED, Session};
+use crate::clients::outage::Outage;
 use crate::metrics::Outcomes;
 use crate::requests::group::{Failure, Slot, Style};
+
+/// The errors of a node that cannot serve. The others report a limit, at which Redis too goes on with the next request.
+const OUTAGE_CODES: [&str; 3] = ["BUSY ", "CLUSTERDOWN ", "LOADING "];
 
 /// Why a request is not admitted.
 pub(super) enum Rejection {
@@ -156,9 +161,11 @@ impl<B: Backend> Session<B> {
     }
 
     /// Whether the client would be misled by an error that says the node cannot serve. An in-process client sees every
-    /// error, and has no library that repeats commands for it.
+    /// error, and has no library that repeats commands for it. A worker's library repeats a blocking command by itself
+    /// after a crash, but passes an error on.
     fn would_mislead(&self, command: &Command, is_silent: bool) -> bool {
         is_silent
+            || command.waits.is_possible() && self.is_sent_away(Outage::Detected)
             || sets_up_connection(command)
                 && !self.login.is_direct_caller()
                 && !Mutation::SetupRejected.is_on()
@@ -172,9 +179,14 @@ impl<B: Backend> Session<B> {
     }
 
     /// Keeps the rest of the pipeline from running if the client leaves without seeing the error.
-    fn note_unavailable(&mut self) {
+    fn note_unavailable(&mut self, command: &Command, text: &str) {
         self.output.has_unavailable_error = true;
         self.client.presence.note_dropped();
+        let is_write = command.may_write() || is_exec(command) || self.multi.is_open();
+        if is_write && OUTAGE_CODES.iter().any(|code| text.starts_with(code)) {
+            self.output.has_dropped_write = true;
+            self.output.set_urgent();
+        }
     }
 
     /// Replies to a request that was not admitted.
@@ -184,11 +196,9 @@ impl<B: Backend> Session<B> {
             Rejection::Error(error) => self.reject(args, &error, silent),
             Rejection::Unavailable(command, text) => {
                 let must_close = self.would_mislead(command, silent);
-                self.note_unavailable();
+                self.note_unavailable(command, &text);
                 self.reject(args, &Error::text(text), must_close);
-                if must_close {
-                    return Step::Close;
-                }
+                return if must_close { Step::Close } else { self.flow_after_failure().into() };
             }
             Rejection::Close => return Step::Close,
         }
@@ -197,11 +207,11 @@ impl<B: Backend> Session<B> {
 
     /// Replies to a session command that has failed. The caller discards the reply of a silent one.
     pub(super) fn reply_to_failure(&mut self, command: &Command, is_silent: bool, failed: Failed) -> Flow {
-        let (text, must_close) = match failed {
-            Failed::Error(error) => (error.to_string(), false),
+        let (text, must_close, flow) = match failed {
+            Failed::Error(error) => (error.to_string(), false, Flow::Continue),
             Failed::Unavailable(Failure::Refused(text)) => {
-                self.note_unavailable();
-                (text, self.would_mislead(command, is_silent))
+                self.note_unavailable(command, &text);
+                (text, self.would_mislead(command, is_silent), self.flow_after_failure())
             }
             Failed::Unavailable(Failure::Unknown) => return Flow::Close,
         };
@@ -210,7 +220,7 @@ impl<B: Backend> Session<B> {
             return Flow::Close;
         }
         self.output.reply.error(&text);
-        Flow::Continue
+        flow
     }
 
     /// Replies to a request that has run alone, and that the node could not serve.
@@ -229,14 +239,19 @@ impl<B: Backend> Session<B> {
         if self.must_disconnect() {
             return Flow::Close;
         }
-        self.note_unavailable();
-        let first_silent =
-            fallbacks.iter().position(|fallback| matches!(fallback, FallbackReply::Error(_, true)));
+        let mut first_misleading = None;
+        for (index, fallback) in fallbacks.iter().enumerate() {
+            let FallbackReply::Error(command, is_silent) = *fallback else { continue };
+            self.note_unavailable(command, &text);
+            if first_misleading.is_none() && self.would_mislead(command, is_silent) {
+                first_misleading = Some(index);
+            }
+        }
         let mut reported = fallbacks;
-        let unreported = reported.split_off(first_silent.unwrap_or(reported.len()));
+        let unreported = reported.split_off(first_misleading.unwrap_or(reported.len()));
         self.reject_pending(reported, &text);
         if unreported.is_empty() {
-            return Flow::Continue;
+            return self.flow_after_failure();
         }
         // A later reply, such as that to `CLIENT REPLY ON`, would show the client that the silent request has run.
         let end = self.output.reply.len();

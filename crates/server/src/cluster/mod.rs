@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use quorate_commands::{Args, Error, key_slot};
+use quorate_engine::Node;
 use quorate_engine::session::{Admission, Backend as _, ClientOrigin, ClusterEmulation, NodeFacts};
-use quorate_engine::{Node, NotReady};
 use quorate_resp::Reply;
 
 use self::shard::Shard;
@@ -71,7 +71,7 @@ struct Topology {
 struct Query<'a> {
     facts: NodeFacts,
     admission: Admission,
-    readiness: Result<(), NotReady>,
+    is_out: bool,
     client: &'a ClientOrigin,
 }
 
@@ -102,12 +102,8 @@ impl Emulation {
 impl ClusterEmulation for Emulation {
     fn answer(&self, client: &ClientOrigin, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
         let node = &self.node;
-        let query = || Query {
-            facts: node.facts(),
-            admission: node.admission(),
-            readiness: node.readiness(),
-            client,
-        };
+        let query =
+            || Query { facts: node.facts(), admission: node.admission(), is_out: node.is_out(), client };
         self.topology.execute(query, args, reply)
     }
 
@@ -118,11 +114,8 @@ impl ClusterEmulation for Emulation {
 
 impl Topology {
     fn shard(&self, query: &Query<'_>) -> Shard {
-        let Query { facts, admission, readiness, client } = query;
-        let mut view = View::of(facts, *admission, self.roles, Duration::ZERO, facts.last_leader);
-        if let Err(cause) = readiness {
-            view = view.not_ready(cause, self.roles, Duration::ZERO);
-        }
+        let Query { facts, admission, is_out, client } = query;
+        let view = View::of(facts, *admission, *is_out, self.roles, facts.last_leader);
         let local_port = client.laddr.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         let uses_tls = self.tls.is_some_and(|tls| local_port == Some(tls.bound));
         let peers = self.peer_tls_ports.read();

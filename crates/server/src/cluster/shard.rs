@@ -113,7 +113,7 @@ impl Shard {
             id: own_shard.map_or_else(|| view.run_id(0), |node| node.id.clone()),
             own_id: view.run_id(view.me),
             epoch: view.epoch,
-            is_down: view.down.is_some() || view.master().is_none() || nodes.is_empty(),
+            is_down: view.is_down || view.master().is_none() || nodes.is_empty(),
             nodes,
         }
     }

@@ -9,7 +9,7 @@ use crate::sentinel::view::tests::facts;
 struct Fixture {
     topology: Topology,
     facts: NodeFacts,
-    readiness: Result<(), NotReady>,
+    is_out: bool,
     local_port: u16,
 }
 
@@ -21,7 +21,7 @@ impl Fixture {
             tls: Some(TlsPort { bound: 6380, advertised: 7002 }),
             peer_tls_ports: RwLock::default(),
         };
-        Fixture { topology, facts: facts(), readiness: Ok(()), local_port: 6379 }
+        Fixture { topology, facts: facts(), is_out: false, local_port: 6379 }
     }
 
     /// The reply, with `|` for line ends and `#N` for the id of node N.
@@ -33,7 +33,7 @@ impl Fixture {
         let query = Query {
             facts: self.facts.clone(),
             admission: Admission::Open,
-            readiness: self.readiness.clone(),
+            is_out: self.is_out,
             client: &ClientOrigin {
                 laddr: format!("10.0.0.2:{}", self.local_port),
                 ..ClientOrigin::default()
@@ -141,13 +141,14 @@ fn behind_one_load_balancer_the_only_line_is_myself() {
 #[test]
 fn a_node_without_a_quorum_gives_no_slot_map() {
     let mut node = Fixture::new(Roles::Leader);
-    node.readiness = Err(NotReady::NoQuorum { leader: 1 });
+    node.is_out = true;
+    node.facts.members.iter_mut().for_each(|member| member.alive = false);
     for request in ["SLOTS", "SHARDS"] {
         assert_eq!(node.send(request), "CLUSTERDOWN The cluster is down");
     }
     assert!(node.send("INFO").contains("|cluster_state:fail|"));
     assert!(node.send("NODES").contains(" master,fail "));
-    (node.readiness, node.facts) = (Ok(()), NodeFacts::default());
+    (node.is_out, node.facts) = (false, NodeFacts::default());
     assert_eq!(node.send("SLOTS"), "CLUSTERDOWN The cluster is down");
 }
 

@@ -1,6 +1,6 @@
 //! The state and commands of one Sentinel client. The `SENTINEL` command itself is in `subcommands`.
 //!
-//! Invariants: every request gets a reply; a client's memory is bounded by [`SUBSCRIPTIONS_MAX`] and the request
+//! Invariants: every request gets a reply or closes the connection; a client's memory is bounded by [`SUBSCRIPTIONS_MAX`] and the request
 //! limits.
 
 use std::collections::BTreeSet;
@@ -48,11 +48,9 @@ const COMMANDS: [(&str, usize, usize); 17] = [
     ("unsubscribe", 1, usize::MAX),
 ];
 
-/// Returns whether a starting node must close the connection at this request. Lettuce tries the next Sentinel only if its
-/// handshake fails, and Predis replaces its list of Sentinels with any reply.
-fn needs_members(name: &str, args: Args<'_>) -> bool {
-    name == "hello" || name == "sentinel" && args.is(1, "sentinels")
-}
+/// The commands that close the connection while the node can name no master, as the lookups do. Lettuce tries the next
+/// Sentinel only if its handshake fails, and a subscriber would miss the other nodes' `+switch-master`.
+const NEEDS_MASTER: [&str; 3] = ["hello", "psubscribe", "subscribe"];
 
 /// The connection's next action after a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -200,7 +198,7 @@ impl Client {
                  in this context"
             )));
         }
-        if self.shared.view().members.is_empty() && needs_members(name, args) {
+        if NEEDS_MASTER.contains(name) && self.shared.view().available_master().is_none() {
             return Ok(Action::Close);
         }
         self.dispatch(name, args, tunables, reply)
@@ -285,6 +283,7 @@ impl Client {
         }
         Ok(match subcommands::execute(&self.shared, args, reply)? {
             SideEffect::None => Action::Continue,
+            SideEffect::Close => Action::Close,
             SideEffect::Failover => {
                 let user = self.user(tunables).map_or(DEFAULT_USER, |user| user.name().as_ref());
                 tracing::info!(

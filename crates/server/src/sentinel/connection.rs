@@ -167,7 +167,8 @@ impl<B: Backend> Connection<B> {
         match event {
             Ok(event) => {
                 self.client.deliver(&event, &mut self.reply);
-                true
+                // A subscriber learns that the master is down, and must then get its events from another Sentinel.
+                !(self.client.is_subscribed() && self.events.is_empty() && self.facade.shared.view().is_down)
             }
             // A subscriber must not miss a message silently. Other clients need none.
             Err(RecvError::Lagged(_)) => !self.client.is_subscribed(),

@@ -43,7 +43,7 @@ impl Changes {
     fn of_health(&mut self, old: &View, new: &View, name: &str) {
         let Some(master) = old.master().or(new.master()) else { return };
         let master = describe_master(name, master);
-        match (old.down.is_some(), new.down.is_some()) {
+        match (old.is_down, new.is_down) {
             (false, true) => {
                 self.push("+sdown", master.clone());
                 self.push("+odown", format!("{master} #quorum {}/{}", new.quorum(), new.quorum()));
@@ -116,17 +116,14 @@ fn describe_replica(name: &str, master: &Member, replica: &Member) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use quorate_engine::session::{Admission, NodeFacts};
 
-    use super::super::view::DOWN_TIMEOUT;
     use super::super::view::tests::facts;
     use super::*;
     use crate::Roles;
 
-    fn view(facts: &NodeFacts, roles: Roles, leaderless: Duration, last: Option<u64>) -> View {
-        View::of(facts, Admission::Open, roles, leaderless, last)
+    fn view(facts: &NodeFacts, roles: Roles, last: Option<u64>) -> View {
+        View::of(facts, Admission::Open, false, roles, last)
     }
 
     fn lines(old: &View, new: &View) -> Vec<String> {
@@ -139,8 +136,7 @@ mod tests {
         let old = facts();
         let new = NodeFacts { leader: Some(3), term: 8, ..old.clone() };
         let roles = Roles::Leader;
-        let (old, new) =
-            (view(&old, roles, Duration::ZERO, None), view(&new, roles, Duration::ZERO, Some(1)));
+        let (old, new) = (view(&old, roles, None), view(&new, roles, Some(1)));
         assert_eq!(
             lines(&old, &new),
             [
@@ -162,16 +158,16 @@ mod tests {
     fn a_new_leader_switches_nothing_where_every_node_is_the_master() {
         let old = facts();
         let new = NodeFacts { leader: Some(3), term: 8, ..old.clone() };
-        let [old, new] = [old, new].map(|facts| view(&facts, Roles::Any, Duration::ZERO, None));
+        let [old, new] = [old, new].map(|facts| view(&facts, Roles::Any, None));
         assert_eq!(lines(&old, &new), ["+new-epoch 8"]);
     }
 
     #[test]
     fn a_node_without_a_leader_reports_that_it_is_down_and_up_again() {
-        let facts = facts();
-        let up = view(&facts, Roles::Any, Duration::ZERO, None);
-        let lost = NodeFacts { leader: None, ..facts.clone() };
-        let down = view(&lost, Roles::Any, DOWN_TIMEOUT, None);
+        let mut lost = NodeFacts { leader: None, ..facts() };
+        lost.members.iter_mut().for_each(|member| member.alive = false);
+        let up = view(&lost, Roles::Any, None);
+        let down = View::of(&lost, Admission::Open, true, Roles::Any, None);
         let master = "master hsts 10.0.0.2 6379";
         assert_eq!(lines(&up, &down), [format!("+sdown {master}"), format!("+odown {master} #quorum 2/2")]);
         assert_eq!(lines(&down, &up), [format!("-sdown {master}"), format!("-odown {master}")]);
@@ -187,7 +183,7 @@ mod tests {
         let mut starting = three.clone();
         starting.members[2].closed = true;
         let [two, three, unreachable, starting] =
-            [two, three, unreachable, starting].map(|f| view(&f, Roles::Any, Duration::ZERO, None));
+            [two, three, unreachable, starting].map(|f| view(&f, Roles::Any, None));
         let replica = "slave 10.0.0.3:6379 10.0.0.3 6379 @ hsts 10.0.0.2 6379";
         let id = three.sentinel_id(3);
         assert_eq!(

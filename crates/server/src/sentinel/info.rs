@@ -48,7 +48,7 @@ fn sentinel(shared: &Shared, view: &View) -> String {
         "sentinel_simulate_failure_flags:0".to_owned(),
     ];
     if let Some(master) = master {
-        let status = if view.down.is_some() { "odown" } else { "ok" };
+        let status = if view.is_down { "odown" } else { "ok" };
         let (slaves, sentinels) = (view.connected_replicas(), view.sentinels().count() + 1);
         let address = format!("{}:{}", master.address.host, master.address.port);
         lines.extend(shared.names().iter().enumerate().map(|(i, name)| {

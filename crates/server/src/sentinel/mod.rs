@@ -9,6 +9,7 @@
 //! - Every configured master name refers to this one cluster. Other names are unknown.
 //! - With [`Roles::Any`] the master is this node while it serves. With [`Roles::Leader`] it is the leader, and `ROLE`,
 //!   `INFO` and `HELLO` on the Redis port agree.
+//! - The port names a master or closes the connection. That alone makes every library try the next Sentinel.
 //! - The number of clients and their buffers are bounded. No client can stall the node.
 
 mod client;
@@ -132,15 +133,15 @@ impl<B: Backend> Sentinel<B> {
             long_replies: Semaphore::new(LONG_REPLIES_BYTES_MAX),
             failover: Box::new(failover),
         };
-        sentinel.refresh(&mut None);
+        sentinel.refresh();
         Arc::new(sentinel)
     }
 
     /// Serves clients until `stop`; then their connections are closed.
     pub(crate) async fn serve(self: Arc<Self>, sockets: Sockets, stop: CancellationToken) {
         let (connections, end) = (TaskTracker::new(), CancellationToken::new());
-        let (mut refreshed, mut leaderless) = (tokio::time::Instant::now(), None);
-        self.refresh(&mut leaderless);
+        let mut refreshed = tokio::time::Instant::now();
+        self.refresh();
         let (tls, acceptor) =
             sockets.tls.map(|(port, server)| (port, TlsAcceptor::new(server, "sentinel"))).unzip();
         let tls = tls.unwrap_or_default();
@@ -156,7 +157,7 @@ impl<B: Backend> Sentinel<B> {
             // Refresh after an idle period, before a new client can see a stale view.
             if refreshed.elapsed() >= REFRESH_INTERVAL {
                 refreshed = tokio::time::Instant::now();
-                self.refresh(&mut leaderless);
+                self.refresh();
             }
             let Some((accepted, acceptor)) = accepted else { continue };
             match accepted {
@@ -168,30 +169,18 @@ impl<B: Backend> Sentinel<B> {
             }
         }
         // Publish the drain that led to this shutdown.
-        self.refresh(&mut leaderless);
+        self.refresh();
         end.cancel();
         connections.close();
         connections.wait().await;
     }
 
     /// Refreshes the view, and publishes the changes to subscribers.
-    fn refresh(&self, leaderless: &mut Option<Instant>) {
+    fn refresh(&self) {
         self.backend.refresh_context();
-        let facts = self.backend.facts();
-        if facts.in_touch {
-            *leaderless = None;
-        }
-        let since = if facts.in_touch {
-            Duration::ZERO
-        } else {
-            leaderless.get_or_insert_with(Instant::now).elapsed()
-        };
-        let old = self.shared.view();
-        let new = View::of(&facts, self.backend.admission(), self.roles, since, old.master);
-        let mut new = match self.backend.readiness() {
-            Ok(()) => new,
-            Err(cause) => new.not_ready(&cause, self.roles, since),
-        };
+        let (facts, old) = (self.backend.facts(), self.shared.view());
+        let mut new =
+            View::of(&facts, self.backend.admission(), self.backend.is_out(), self.roles, old.master);
         let feature_level = self.backend.try_with_state(|state| state.feature_level);
         new.redis_version = feature_level.map_or(old.redis_version, quorate_commands::redis_version);
         if new == *old {

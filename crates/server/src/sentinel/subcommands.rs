@@ -7,15 +7,14 @@ use quorate_commands::{Args, Error, glob};
 use quorate_resp::Reply;
 
 use super::Shared;
-use super::view::{Address, DOWN_TIMEOUT, Member, View};
+use super::view::{Address, Member, View};
 
 /// Sentinel's default. It is only reported: elections have no such limit.
 const FAILOVER_TIMEOUT_MS: i64 = 180_000;
+/// The default readiness timeout. It too is only reported.
+const DOWN_AFTER_MS: i64 = 5_000;
 /// How often the view is refreshed.
 const REFRESH_MS: i64 = 100;
-
-/// Client libraries know this code from early versions of Sentinel, and try the next one.
-const NO_MASTER: &str = "IDONTKNOW This node knows no master that can serve; ask another Sentinel";
 
 const HELP: [&str; 34] = [
     "CKQUORUM <master-name>",
@@ -35,7 +34,7 @@ const HELP: [&str; 34] = [
     "INFO-CACHE [<master-name> ...]",
     "    Return this node's INFO for each master name.",
     "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
-    "    Report the master at this address as down if this node has no leader.",
+    "    Report the master at this address as down if this node is out of service.",
     "MASTER <master-name>",
     "    Show the state of the named master.",
     "MASTERS",
@@ -60,7 +59,7 @@ const TIMES: [(&str, i64); 13] = [
     ("PING-PERIOD", REFRESH_MS),
     ("ASK-PERIOD", 1_000),
     ("PUBLISH-PERIOD", 2_000),
-    ("DEFAULT-DOWN-AFTER", DOWN_TIMEOUT.as_millis() as i64),
+    ("DEFAULT-DOWN-AFTER", DOWN_AFTER_MS),
     ("DEFAULT-FAILOVER-TIMEOUT", FAILOVER_TIMEOUT_MS),
     ("TILT-TRIGGER", 2_000),
     ("TILT-PERIOD", 30_000),
@@ -77,6 +76,8 @@ pub(super) enum SideEffect {
     None,
     /// Transfer leadership.
     Failover,
+    /// Close the connection, because the node can name no master.
+    Close,
 }
 
 /// Returns the master name, if the request is one with which clients discover the nodes.
@@ -94,21 +95,18 @@ pub(super) fn execute(shared: &Shared, args: Args<'_>, reply: &mut Reply) -> Res
         arity(count)?;
         shared.find_master_name(args.at(2)).ok_or_else(|| Error::text("ERR No such master with that name"))
     };
+    let is_known = |name| shared.find_master_name(name).is_some();
+    if (sub == b"masters" || looked_up_name(args).is_some_and(is_known)) && view.available_master().is_none()
+    {
+        return Ok(SideEffect::Close);
+    }
     match sub.as_slice() {
         b"masters" => {
             arity(2)?;
-            // Without a node that could be the master there is nothing to show.
-            let names = if view.master().is_some() { shared.names() } else { &[] };
-            reply.array(names.len());
-            names.iter().for_each(|name| master(&view, name, reply));
+            reply.array(shared.names().len());
+            shared.names().iter().for_each(|name| master(&view, name, reply));
         }
-        b"master" => {
-            let name = named(3)?;
-            if view.master().is_none() {
-                return Err(Error::text(NO_MASTER));
-            }
-            master(&view, name, reply);
-        }
+        b"master" => master(&view, named(3)?, reply),
         b"slaves" | b"replicas" => {
             named(3)?;
             reply.array(view.replicas().count());
@@ -121,12 +119,8 @@ pub(super) fn execute(shared: &Shared, args: Args<'_>, reply: &mut Reply) -> Res
         }
         b"get-master-addr-by-name" => {
             arity(3)?;
-            // Clients take null to mean that the name is wrong, and some then try no other Sentinel.
-            match shared.find_master_name(args.at(2)) {
-                Some(_) => {
-                    let master = view.master().filter(|_| view.down.is_none());
-                    address(&master.ok_or(Error::text(NO_MASTER))?.address, reply);
-                }
+            match view.master().filter(|_| is_known(args.at(2))) {
+                Some(master) => address(&master.address, reply),
                 None => reply.null_array(),
             }
         }
@@ -235,7 +229,7 @@ impl Fields {
     }
 
     fn down_after(&mut self) {
-        self.add("down-after-milliseconds", DOWN_TIMEOUT.as_millis());
+        self.add("down-after-milliseconds", DOWN_AFTER_MS);
     }
 
     fn role(&mut self, role: &str) {
@@ -255,13 +249,7 @@ impl Fields {
 
 fn master(view: &View, name: &str, reply: &mut Reply) {
     let Some(master) = view.master() else { return reply.null() };
-    let flags = if view.down.is_some() { "s_down,o_down,master" } else { "master" };
-    let mut fields = Fields::of(name, &master.address, view.run_id(master.id), flags);
-    if let Some(since) = view.down {
-        let millis = since.saturating_sub(DOWN_TIMEOUT).as_millis();
-        fields.add("s-down-time", millis);
-        fields.add("o-down-time", millis);
-    }
+    let mut fields = Fields::of(name, &master.address, view.run_id(master.id), "master");
     fields.down_after();
     fields.role("master");
     fields.add("config-epoch", view.epoch);
@@ -311,7 +299,7 @@ fn sentinel(view: &View, member: &Member, address: &Address, reply: &mut Reply) 
 /// Every voter counts as a Sentinel, so one majority serves as both quorum and failover authorization.
 fn check_quorum(view: &View, reply: &mut Reply) -> Result<(), Error> {
     let usable = view.usable();
-    if usable >= view.quorum() && view.down.is_none() {
+    if usable >= view.quorum() && !view.is_down {
         reply.simple(&format!(
             "OK {usable} usable Sentinels. Quorum and failover authorization can be reached"
         ));
@@ -329,7 +317,7 @@ fn is_down(view: &View, args: Args<'_>, reply: &mut Reply) {
     });
     let requests_vote = master.is_some() && args.at(5) != b"*";
     reply.array(3);
-    reply.integer(i64::from(master.is_some() && view.down.is_some()));
+    reply.integer(i64::from(master.is_some() && view.is_down));
     match view.leader.filter(|_| requests_vote) {
         Some(leader) => {
             reply.bulk(view.sentinel_id(leader).as_bytes());

@@ -143,20 +143,31 @@ async fn every_master_name_resolves_to_this_node() {
 }
 
 #[tokio::test]
-async fn a_starting_node_sends_every_client_to_the_next_sentinel() {
-    let served = serve(Roles::Leader, false).await;
-    served.backend.set_facts(NodeFacts::default());
-    let mut caller = served.connect().await;
-    while caller.request("SENTINEL masters").await != "[]" {}
-    for lookup in ["get-master-addr-by-name", "master"] {
-        let reply = caller.request(&format!("SENTINEL {lookup} mymaster")).await;
-        assert!(reply.starts_with("(error) IDONTKNOW "), "{reply}");
-    }
-    caller.check(&[("SENTINEL get-master-addr-by-name other", "(null)"), ("PING", "PONG")]).await;
-    for request in [&["HELLO", "3"][..], &["SENTINEL", "sentinels", "mymaster"]] {
+async fn a_node_that_can_name_no_master_sends_every_client_to_the_next_sentinel() {
+    let mut alone = facts();
+    alone.members.iter_mut().for_each(|member| member.alive = false);
+    for (facts, is_out) in [(NodeFacts::default(), false), (alone, true)] {
+        let served = serve(Roles::Leader, false).await;
+        let mut subscriber = served.connect().await;
+        subscriber.request("SUBSCRIBE +odown").await;
+        served.backend.set_facts(facts);
+        served.backend.set_out(is_out);
+        if is_out {
+            for name in ["mymaster", "myprimary"] {
+                assert!(subscriber.next().await.contains(&format!("master {name} ")));
+            }
+            assert!(subscriber.0.receive().await.is_err(), "it must listen to another Sentinel");
+        }
         let mut caller = served.connect().await;
-        caller.0.codec().queue(request);
-        assert!(caller.0.receive().await.is_err(), "{request:?} closes the connection");
+        while caller.request("INFO sentinel").await.contains("status=ok") {}
+        caller.check(&[("SENTINEL get-master-addr-by-name other", "(null)"), ("PING", "PONG")]).await;
+        let lookups = ["get-master-addr-by-name", "master", "replicas", "slaves", "sentinels"];
+        let others = ["HELLO 3", "SUBSCRIBE +switch-master", "SENTINEL masters"].map(String::from);
+        for request in lookups.map(|lookup| format!("SENTINEL {lookup} mymaster")).into_iter().chain(others) {
+            let mut caller = served.connect().await;
+            caller.0.codec().queue(&request.split(' ').collect::<Vec<_>>());
+            assert!(caller.0.receive().await.is_err(), "{request} closes the connection");
+        }
     }
 }
 

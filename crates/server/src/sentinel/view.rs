@@ -1,17 +1,11 @@
 //! A snapshot of the cluster in Sentinel's terms: the master, its replicas and the Sentinels.
 //!
 //! The Redis Cluster emulation reports the same master. Invariant: a view depends only on the node's facts, its
-//! readiness, and how long it has had no leader.
+//! admission, and whether it is out.
 
-use std::time::Duration;
-
-use quorate_engine::NotReady;
 use quorate_engine::session::{Admission, MemberFacts, NodeFacts};
 
 use crate::{HostPort, Roles};
-
-/// A node that has had no leader for this long cannot serve, and reports the master as down.
-pub(super) const DOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One node of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -53,88 +47,53 @@ pub(crate) struct View {
     /// All members that clients can reach, by id.
     pub(super) members: Vec<Member>,
     pub(super) master: Option<u64>,
-    /// How long there has been no leader, if the master counts as down.
-    pub(crate) down: Option<Duration>,
+    /// Whether the master counts as down: this node is out, and knows of no master that serves.
+    pub(crate) is_down: bool,
     /// The version that the Sentinel port reports; the port sets it from the cluster's feature level.
     pub(super) redis_version: &'static str,
 }
 
 impl View {
-    /// Builds a view. `leaderless` is the time without a leader, and `last` the master of the previous view.
+    /// Builds a view. `last` is the master of the previous one.
     pub(crate) fn of(
         facts: &NodeFacts,
         admission: Admission,
+        is_out: bool,
         roles: Roles,
-        leaderless: Duration,
         last: Option<u64>,
     ) -> View {
+        let serves = admission.is_serving() && !is_out;
         let members: Vec<Member> =
-            facts.members.iter().filter_map(|member| of_member(facts, admission, member)).collect();
-        let reachable = |id: u64| members.iter().any(|member| member.id == id);
-        let leader = facts.leader.filter(|id| reachable(*id));
-        let last = last.filter(|id| reachable(*id));
-        let serves = admission.is_serving() && reachable(facts.node);
-        let other = || {
-            members.iter().find(|member| member.id != facts.node && member.is_voter && member.accepts_clients)
-        };
+            facts.members.iter().filter_map(|member| of_member(facts, serves, member)).collect();
+        let is_reachable = |id: &u64| members.iter().any(|member| member.id == *id);
+        let accepts_clients =
+            |id: &u64| members.iter().any(|member| member.id == *id && member.accepts_clients);
+        let leader = facts.leader.filter(is_reachable);
         let master = match roles {
-            Roles::Any if serves => Some(facts.node),
-            // A node that does not serve redirects clients to one that does.
-            Roles::Any => leader.filter(|id| *id != facts.node).or_else(|| other().map(|member| member.id)),
-            Roles::Leader => leader.or(last),
+            Roles::Any => {
+                let voters = members.iter().filter(|member| member.is_voter).map(|member| member.id);
+                let best = [facts.node].into_iter().chain(leader).chain(voters).find(accepts_clients);
+                best.or(is_out.then_some(facts.node))
+            }
+            Roles::Leader => leader.or(last.filter(is_reachable)),
         };
-        let down = (leaderless >= DOWN_TIMEOUT).then_some(leaderless);
         View {
             cluster: facts.cluster.clone(),
             me: facts.node,
             epoch: facts.term,
             leader,
+            is_down: is_out && master.filter(accepts_clients).is_none(),
             members,
             master,
-            down,
             redis_version: quorate_commands::REDIS_VERSION,
         }
     }
 
-    /// The view of a node that is not ready: it sends clients to a node that is, or calls the master down.
-    pub(crate) fn not_ready(mut self, cause: &NotReady, roles: Roles, leaderless: Duration) -> View {
-        let me = self.me;
-        // The readiness timeout has passed already.
-        let down = Some(DOWN_TIMEOUT + leaderless);
-        match cause {
-            // The admission covers these.
-            NotReady::Starting(_) | NotReady::Ended(_) | NotReady::Draining => return self,
-            NotReady::NoLeader | NotReady::NoQuorum { .. } | NotReady::CommitStalled { .. } => {
-                self.down = down
-            }
-            _ if self.master == Some(me) => {
-                let others =
-                    || self.members.iter().filter(|member| member.id != me && member.accepts_clients);
-                let leader = others().find(|member| Some(member.id) == self.leader);
-                let ready = leader.or_else(|| others().next()).map(|member| member.id);
-                match ready.filter(|_| roles == Roles::Any) {
-                    Some(ready) => self.master = Some(ready),
-                    None if matches!(
-                        cause,
-                        NotReady::Lagging { .. }
-                            | NotReady::LongCommand { .. }
-                            | NotReady::ApplyPaused
-                            | NotReady::WritesStalled
-                    ) =>
-                    {
-                        self.down = down;
-                    }
-                    // It still serves reads.
-                    None => {}
-                }
-            }
-            _ => {}
-        }
-        self.members
-            .iter_mut()
-            .filter(|member| member.id == me)
-            .for_each(|member| member.accepts_clients = false);
-        self
+    /// The master to send clients to. A node that serves keeps naming its last one during an election, as Sentinel does.
+    /// Any other node names only a master that it has seen serve.
+    pub(super) fn available_master(&self) -> Option<&Member> {
+        let serves = self.member(self.me).is_some_and(|me| me.accepts_clients);
+        self.master().filter(|master| serves || master.accepts_clients)
     }
 
     pub(crate) fn member(&self, id: u64) -> Option<&Member> {
@@ -183,7 +142,7 @@ impl View {
     }
 }
 
-fn of_member(facts: &NodeFacts, admission: Admission, member: &MemberFacts) -> Option<Member> {
+fn of_member(facts: &NodeFacts, serves: bool, member: &MemberFacts) -> Option<Member> {
     let is_me = member.id == facts.node;
     Some(Member {
         id: member.id,
@@ -191,7 +150,7 @@ fn of_member(facts: &NodeFacts, admission: Admission, member: &MemberFacts) -> O
         sentinel: Address::parse(&member.sentinel),
         is_voter: member.voter,
         alive: is_me || member.alive,
-        accepts_clients: if is_me { admission.is_serving() } else { member.alive && !member.closed },
+        accepts_clients: if is_me { serves } else { member.alive && !member.closed },
         offset: if is_me { facts.applied } else { member.durable.unwrap_or(facts.applied) },
     })
 }
@@ -224,9 +183,8 @@ pub(crate) mod tests {
     #[test]
     fn the_master_is_a_node_that_serves() {
         let facts = facts();
-        let master = |facts: &NodeFacts, admission, roles, last| {
-            View::of(facts, admission, roles, Duration::ZERO, last).master
-        };
+        let master =
+            |facts: &NodeFacts, admission, roles, last| View::of(facts, admission, false, roles, last).master;
         let leaderless = NodeFacts { leader: None, ..facts.clone() };
         for (facts, admission, roles, last, expected) in [
             (&facts, Admission::Open, Roles::Any, None, Some(2)),
@@ -246,34 +204,39 @@ pub(crate) mod tests {
         let mut cut_off = leaderless;
         cut_off.members[0].alive = false;
         assert_eq!(master(&cut_off, Admission::Draining, Roles::Any, None), Some(3));
-        assert!(View::of(&cut_off, Admission::Open, Roles::Any, DOWN_TIMEOUT, None).down.is_some());
     }
 
     #[test]
-    fn a_node_that_is_not_ready_sends_no_client_to_itself() {
-        let lagging = NotReady::Lagging { entries: 9, bottleneck: quorate_engine::Bottleneck::Disk };
+    fn a_node_that_does_not_serve_names_only_a_master_that_does() {
         let mut alone = facts();
-        alone.members.iter_mut().for_each(|member| member.closed = true);
+        alone.members.iter_mut().for_each(|member| member.alive = false);
         let leading = NodeFacts { leader: Some(2), ..facts() };
-        for (facts, cause, roles, master, is_down) in [
-            (&facts(), &lagging, Roles::Any, 1, false),
-            (&facts(), &lagging, Roles::Leader, 1, false),
-            (&leading, &lagging, Roles::Leader, 2, true),
-            (&alone, &lagging, Roles::Any, 2, true),
-            (&alone, &NotReady::DiskFull, Roles::Any, 2, false),
-            (&facts(), &NotReady::NoQuorum { leader: 1 }, Roles::Any, 2, true),
-            (&facts(), &NotReady::CommitStalled { index: 1 }, Roles::Leader, 1, true),
+        for (facts, roles, expected) in [
+            (&facts(), Roles::Any, Some(1)),
+            (&facts(), Roles::Leader, Some(1)),
+            (&leading, Roles::Any, Some(1)),
+            (&leading, Roles::Leader, None),
+            (&alone, Roles::Any, None),
+            (&alone, Roles::Leader, None),
         ] {
-            let view = View::of(facts, Admission::Open, roles, Duration::ZERO, None);
-            let view = view.not_ready(cause, roles, Duration::ZERO);
-            assert_eq!((view.master, view.down.is_some()), (Some(master), is_down), "{cause:?} {roles:?}");
-            assert!(view.member(2).is_some_and(|me| !me.accepts_clients));
+            for (admission, is_out) in [(Admission::Open, true), (Admission::Loading, false)] {
+                let view = View::of(facts, admission, is_out, roles, None);
+                let named = view.available_master().map(|master| master.id);
+                assert_eq!(
+                    (named, view.is_down),
+                    (expected, is_out && expected.is_none()),
+                    "{roles:?} {is_out}"
+                );
+            }
         }
+        let electing =
+            View::of(&NodeFacts { leader: None, ..alone }, Admission::Open, false, Roles::Leader, Some(1));
+        assert_eq!(electing.available_master().map(|master| master.id), Some(1));
     }
 
     #[test]
     fn run_ids_and_sentinel_ids_are_distinct_and_have_forty_digits() {
-        let view = View::of(&facts(), Admission::Open, Roles::Any, Duration::ZERO, None);
+        let view = View::of(&facts(), Admission::Open, false, Roles::Any, None);
         let ids = [view.sentinel_id(1), view.sentinel_id(2), view.run_id(1), view.run_id(2)];
         for (i, id) in ids.iter().enumerate() {
             assert!(id.len() == 40 && id.chars().all(|c| c.is_ascii_hexdigit()), "{id}");

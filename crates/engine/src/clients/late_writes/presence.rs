@@ -72,6 +72,13 @@ impl Presence {
         }
     }
 
+    /// Records that the client has left with a reset.
+    #[doc(hidden)]
+    pub fn note_reset(&self) {
+        self.note_left();
+        self.state.lock().departure.was_reset = true;
+    }
+
     /// Records that the connection's own reads have just occupied its thread for this long.
     #[inline]
     pub(crate) fn note_reads(&self, took: Duration) {

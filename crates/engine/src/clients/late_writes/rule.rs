@@ -57,6 +57,8 @@ pub(crate) struct Departure {
     pub(super) waited: Duration,
     /// The length of the freeze during which it closed.
     pub(super) frozen: Duration,
+    /// It has reset the connection, as clients do at a timeout. One that closes at once has no unread reply to cause that.
+    pub(super) was_reset: bool,
     /// How long its first request may have waited in the listen backlog of the starting node.
     pub(super) in_backlog: Duration,
     /// How long its input may have waited behind long reads. As in Redis, that costs a client without replies nothing.
@@ -68,7 +70,8 @@ pub(crate) struct Departure {
 impl Departure {
     /// Whether the client may first have waited for a reply.
     pub(crate) fn may_have_waited(&self) -> bool {
-        self.waited >= WAIT_MIN || self.frozen >= FREEZE_GRACE || self.in_backlog >= WAIT_MIN
+        let freeze_grace = if self.was_reset { WAIT_MIN } else { FREEZE_GRACE };
+        self.waited >= WAIT_MIN || self.frozen >= freeze_grace || self.in_backlog >= WAIT_MIN
     }
 }
 
@@ -187,6 +190,9 @@ mod tests {
         assert_eq!(dropped_after(false, closed_after(25)), 2_000);
         assert_eq!(dropped_after(true, in_freeze), 1_200);
         assert_eq!(dropped_after(false, in_freeze), 2_000);
+        let reset = |frozen| Some(Departure { frozen, was_reset: true, ..Departure::default() });
+        assert_eq!([true, false].map(|replies| dropped_after(replies, reset)), [25, 2_000]);
+        assert_eq!(dropped_after(true, |_| reset(Duration::ZERO)), 2_000);
         assert_eq!([25, 24].map(|wait| dropped_after(true, in_backlog(wait))), [25, 2_000]);
         assert_eq!(
             dropped_after(false, |_| Some(Departure { has_lost_write: true, ..Departure::default() })),

@@ -60,7 +60,7 @@ impl Cluster {
         if node == self.me { self.priority } else { self.peers.leader_priority(node) }
     }
 
-    /// Moves leadership away from a pause of apply, and to voters with a higher priority, until `stop`.
+    /// Moves leadership away from a pause of apply or an outage, and to voters with a higher priority, until `stop`.
     pub(crate) async fn follow_priorities(self: Arc<Cluster>, stop: CancellationToken) {
         let mut ticker = self.peers.transport().ticker().every(CHECK_INTERVAL);
         let mut leadership = self.raft.leadership();
@@ -80,7 +80,7 @@ impl Cluster {
             }
             if is_tick && current.leader_is_me {
                 let latest = self.raft.metrics().committed.map_or(0, |id| id.index);
-                let is_paused = self.local.is_apply_paused();
+                let is_paused = self.local.is_held_up();
                 if is_paused && was_paused {
                     stop.run_until_cancelled(self.leave_pause(committed)).await;
                 } else {
@@ -110,7 +110,7 @@ impl Cluster {
         let Some((.., successor)) = join_all(queries).await.into_iter().flatten().max() else { return };
         tracing::warn!(
             to = successor.0,
-            "apply is paused on the leader, and other voters keep up; transferring leadership"
+            "the leader cannot serve, and other voters keep up; transferring leadership"
         );
         if let Err(error) = self.raft.transfer_leader(successor).await {
             tracing::debug!(%error, "the paused node is still the leader");

@@ -23,6 +23,7 @@ use quorate_recovery::take_over::{self, LocalCopy};
 use quorate_storage::{DataDir, DirLock, Disk, Identity, TakeOverFiles};
 
 use super::Bootstrap;
+use crate::clients::outage::Outage;
 use crate::cluster::formation::{self, Membership, Newcomer};
 use crate::membership::rules;
 use crate::membership::take_over::{
@@ -53,6 +54,10 @@ impl Bootstrap {
             let record = succession.record().borrow().clone();
             let Some(hold) = record.hold(cluster) else { break };
             self.lifecycle.report_startup(describe(hold));
+            // The task that publishes outages starts with Raft.
+            if succession.is_fenced() {
+                self.context.outage.set_stage(Outage::Enforced);
+            }
             match hold {
                 Hold::Frozen(attempt) => self.wait_for_decision(attempt, restore).await?,
                 Hold::Forming(plan, decision) => self.move_to_successor(plan, decision, cluster, restore)?,
@@ -60,6 +65,7 @@ impl Bootstrap {
                 Hold::Rejoining(_) => self.rejoin(record.leaving.unwrap_or(0), cluster, restore).await?,
             }
         }
+        self.context.outage.set_stage(Outage::None);
         if *succession.record().borrow() != Default::default() {
             // Another process on this directory may be using them.
             let _lock = DirLock::take(disk.as_ref()).map_err(storage)?;

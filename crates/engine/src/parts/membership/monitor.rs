@@ -166,7 +166,7 @@ async fn ping(member: Arc<Member>, raft: Raft, results: Arc<PingResults>, node: 
     }
     let requested = Instant::now();
     let Some(report) = member.peers.peer_report(node, PING_INTERVAL).await else { return };
-    member.peers.note_readiness(node, &report.node);
+    member.peers.note_readiness(node, &report);
     member.telemetry.record_peer_report(node, &report.node);
     report.copy_ages_ms.into_iter().for_each(|ages| member.telemetry.record_leader_ages(ages));
     raft.record_snapshot_ticket(node, report.snapshot_ticket, requested);

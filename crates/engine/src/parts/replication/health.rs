@@ -56,6 +56,11 @@ impl Replication {
         }
     }
 
+    /// Whether a step of a request is halfway to being overdue.
+    pub(crate) fn is_delayed(&self) -> bool {
+        self.probe.is_delayed()
+    }
+
     /// Whether a leader with a quorum has replied within the readiness timeout.
     pub(crate) fn has_quorum(&self) -> bool {
         self.probe.has_quorum()

@@ -63,6 +63,11 @@ impl Replication {
         self.batcher.is_drained()
     }
 
+    /// See [`Batcher::interrupt`](crate::requests::batcher::Batcher::interrupt).
+    pub(crate) fn interrupt_writes(&self) {
+        self.batcher.interrupt();
+    }
+
     /// Ends the open writes, and rejects new ones.
     pub(crate) fn close_writes(&self) {
         self.batcher.close();

@@ -1,106 +1,119 @@
-//! The task that turns a lasting lack of readiness into an *outage*, during which the node shows itself as a replica.
-//!
-//! Invariant: an ordinary failover, a start, a graceful shutdown and a command of ordinary length are no outage.
+//! The task that asks whether the node is [out](crate::replication::out), and takes an [`Outage`] through its stages.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use quorate_raft::NodeId;
+use tokio::time::Instant;
 
 use super::Status;
-use crate::parts::Tasks;
+use crate::clients::outage::Outage;
+use crate::parts::{Stage, Tasks};
 use crate::replication::health::NotReady;
-use crate::session::{MemberFacts, NodeFacts};
+use crate::replication::out::{Part, Peer, Situation};
+use crate::session::MemberFacts;
 
-/// How often a node that serves is checked. A cause must also last this long.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// After an outage, a client has this long to show that it does not remember the node as a replica.
-const STALE_ROLE_TIMEOUT: Duration = Duration::from_millis(400);
-/// A command always ends, and its node then answers the writes behind it. Clients that are moved away sooner would resend
-/// them. This exceeds the time of the slowest script within the default step budget.
-const LONG_COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Load balancers end all sessions of a node that fails their check, so that waits for newer reports from the peers.
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(1_250);
+/// How long an interrupted request may take to get its error, which tells its client that it had no effect.
+const ERROR_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Status {
     pub(crate) fn start_outage_watch(self: &Arc<Self>, tasks: &Tasks) {
         let status = self.clone();
-        tasks.spawn_critical("outages", async move {
-            let mut rounds = status.peers.transport().ticker().every(CHECK_INTERVAL);
-            loop {
-                rounds.tick().await;
-                if status.cannot_serve() {
-                    sleep(CHECK_INTERVAL).await;
-                    status.show_outage().await;
+        tasks.spawn_critical("outages", async move { status.watch_outages().await });
+    }
+
+    async fn watch_outages(&self) {
+        let (clients, outage) = (&self.context.clients, &self.context.outage);
+        // A fault takes the readiness timeout to show.
+        let hold = self.config.options.limits.hold.saturating_sub(self.config.readiness_timeout());
+        let enforcement_delay = hold.max(ANNOUNCEMENT_DELAY);
+        let mut rounds = self.peers.transport().ticker().every(CHECK_INTERVAL);
+        // It counts checks, so a pause of this process adds nothing.
+        let mut out_for: Option<Duration> = None;
+        let mut has_told_clients = false;
+        loop {
+            rounds.tick().await;
+            let (health, before) = (self.health(), outage.stage());
+            outage.note_readiness(health.is_ok());
+            if health.is_err() || self.replication.get().is_none_or(|replication| replication.is_delayed()) {
+                *self.last_delay.lock() = Instant::now();
+            }
+            let is_out = health.is_err_and(|cause| self.situation(cause, before).is_out());
+            out_for = is_out.then(|| out_for.map_or(Duration::ZERO, |time| time + CHECK_INTERVAL));
+            let stage = match out_for {
+                None => Outage::None,
+                Some(time) if time < ANNOUNCEMENT_DELAY => Outage::Detected,
+                Some(time) if time < enforcement_delay => Outage::Announced,
+                Some(_) => Outage::Enforced,
+            };
+            outage.set_stage(stage);
+            match stage {
+                Outage::Enforced => {
+                    clients.disconnect_listeners();
+                    if before != Outage::Enforced {
+                        self.interrupt_requests();
+                    } else if out_for >= Some(enforcement_delay.saturating_add(ERROR_TIMEOUT)) {
+                        clients.disconnect_revoked();
+                    }
                 }
+                // One check late, so that a client can show by a write that it does not take the node for a replica.
+                Outage::None if before == Outage::None && std::mem::take(&mut has_told_clients) => {
+                    clients.disconnect_outdated();
+                }
+                _ => {}
             }
-        });
-    }
-
-    fn cannot_serve(&self) -> bool {
-        match self.health() {
-            Ok(()) | Err(NotReady::Draining | NotReady::AwaitingVote { .. }) => false,
-            // Until then it replies -LOADING to PING.
-            Err(NotReady::Starting(_)) => self.lifecycle.has_caught_up(),
-            Err(NotReady::LongCommand { .. }) if !self.has_overdue_command() => false,
-            // If all nodes have the same problem, clients do better to stay: they can still read and delete data, or their
-            // requests are about to run.
-            Err(
-                NotReady::DiskFull
-                | NotReady::QuorumDiskFull
-                | NotReady::LongCommand { .. }
-                | NotReady::ApplyPaused,
-            ) => self.ready_peers().next().is_some(),
-            Err(_) => true,
+            has_told_clients |= stage >= Outage::Announced;
         }
     }
 
-    fn has_overdue_command(&self) -> bool {
-        let longest = self.context.long_commands.longest();
-        longest.is_some_and(|command| Duration::from_millis(command.running_ms) >= LONG_COMMAND_TIMEOUT)
+    /// Ends the requests that arrived during the outage, so that none waits for a `hold-max` of its own.
+    fn interrupt_requests(&self) {
+        self.context.clients.revoke_running();
+        self.context.outage.interrupt_reads();
+        self.replication.get().inspect(|replication| replication.interrupt_writes());
     }
 
-    fn ready_peers(&self) -> impl Iterator<Item = MemberFacts> {
-        let NodeFacts { node, members, .. } = self.facts();
-        members.into_iter().filter(move |member| member.id != node && member.alive && !member.closed)
+    fn situation(&self, cause: NotReady, outage: Outage) -> Situation {
+        let facts = self.facts();
+        let peer = |member: &MemberFacts| Peer {
+            state: self.peers.state(NodeId(member.id)),
+            is_voter: member.voter,
+        };
+        let command = self.context.long_commands.longest();
+        Situation {
+            cause,
+            part: self.part(),
+            has_quorum: facts.in_touch,
+            is_voter: facts.members.iter().any(|member| member.id == facts.node && member.voter),
+            command_time: Duration::from_millis(command.map_or(0, |command| command.running_ms)),
+            peers: facts.others().map(peer).collect(),
+            was_out: outage >= Outage::Announced,
+        }
     }
 
-    /// Publishes the outage until it is over. Then disconnects the clients that may still take this node for a replica, as
-    /// Sentinel does when it changes a role. Some would otherwise reject writes until their next periodic check.
-    async fn show_outage(&self) {
-        let began = Instant::now();
-        let mut last_seen = began;
-        while last_seen.elapsed() < STALE_ROLE_TIMEOUT {
-            let has_outage = self.cannot_serve();
-            self.context.has_outage.store(has_outage, Relaxed);
-            if has_outage {
-                last_seen = Instant::now();
-                self.move_sentinel_clients(last_seen - began);
+    fn part(&self) -> Part {
+        match self.lifecycle.stage() {
+            Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Configuring => {
+                Part::Starting
             }
-            sleep(RECOVERY_POLL_INTERVAL).await;
-        }
-        for client in self.context.clients.all() {
-            if client.has_outage_role.swap(false, Relaxed) && !client.may_idle() && !client.is_blocked() {
-                client.revoke();
-            }
+            Stage::Leaderless | Stage::Serving | Stage::Reloading => Part::Running,
+            Stage::Removed | Stage::Ended => Part::Ended,
         }
     }
 
-    /// Disconnects the clients that take this node for the master, if another node's Sentinel port has a better one. Some
-    /// never ask again otherwise. That waits until their writes have begun to fail, and a request that is running gets the
-    /// same time again, because a client may repeat a write that has no reply.
-    fn move_sentinel_clients(&self, outage: Duration) {
-        let hold = self.config.options.limits.hold;
-        if outage < hold || self.ready_peers().all(|member| member.sentinel.is_empty()) {
-            return;
-        }
-        for client in self.context.clients.all().iter().filter(|client| client.has_master_role.load(Relaxed))
-        {
-            if outage >= hold.saturating_mul(2) {
-                client.kill();
-            } else if !client.is_blocked() {
-                client.revoke();
-            }
-        }
+    /// For peers: see [`PeerState::Unsteady`](crate::replication::out::PeerState::Unsteady).
+    pub(crate) fn is_unsteady(&self) -> bool {
+        self.last_delay.lock().elapsed() < self.config.readiness_timeout()
+    }
+
+    /// For peers: see [`PeerState::Leaderless`](crate::replication::out::PeerState::Leaderless). A node that has had no
+    /// leader since its start may be unable to vote.
+    pub(crate) fn is_leaderless(&self) -> bool {
+        let silence = self.replication.get().and_then(|replication| replication.leader_silence());
+        self.lifecycle.has_caught_up()
+            && silence.is_some_and(|silence| silence > self.config.readiness_timeout() / 2)
     }
 }

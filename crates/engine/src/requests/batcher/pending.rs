@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{ABANDONED, TIMED_OUT};
 use crate::clients::late_writes::rule::{Arrival, Departure, Rule, Stalled, Verdict, Wait};
-use crate::clients::registry::ClientRegistry;
+use crate::clients::registry::{ClientRegistry, ConnectedClient};
 use crate::metrics::IncidentKind;
 use crate::requests::chain::ChainLink;
 use crate::requests::disk_admission::Claim;
@@ -68,6 +68,11 @@ impl PendingGroup {
 
     pub(super) fn claim(&self) -> Claim<'_> {
         Claim { slots: &self.group.slots, frees_data: self.frees_data }
+    }
+
+    /// Returns its client, unless that is an in-process caller.
+    pub(super) fn connection(&self) -> Option<&ConnectedClient> {
+        self.group.client.as_deref().filter(|client| !client.is_direct_caller())
     }
 
     fn expects_reply(&self) -> bool {

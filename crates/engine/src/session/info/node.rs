@@ -101,11 +101,15 @@ pub(super) fn replication(facts: &InfoSource<'_>, text: &mut String) {
             line(text, "master_host", host);
             line(text, "master_port", port);
             // Clients that read from replicas wait for one whose link is up.
-            line(text, "master_link_status", if master.is_link_up { "up" } else { "down" });
-            line(text, "master_last_io_seconds_ago", if master.is_link_up { 0 } else { -1 });
+            let is_link_up = master.link_down_time.is_none();
+            line(text, "master_link_status", if is_link_up { "up" } else { "down" });
+            line(text, "master_last_io_seconds_ago", if is_link_up { 0 } else { -1 });
             line(text, "master_sync_in_progress", 0);
             line(text, "slave_read_repl_offset", node.applied);
             line(text, "slave_repl_offset", node.applied);
+            if let Some(time) = master.link_down_time {
+                line(text, "master_link_down_since_seconds", time.as_secs());
+            }
             line(text, "slave_priority", 100);
             line(text, "slave_read_only", 0);
             line(text, "replica_announced", 1);

@@ -161,7 +161,7 @@ async fn the_role_is_master_everywhere_unless_roles_are_shown() {
     // During an election no node is the master; otherwise a client that queries all nodes would find several.
     for (last_leader, host, port) in [(Some(2), "b", "7002"), (Some(1), "", "0"), (None, "", "0")] {
         node.set_facts(NodeFacts { show_roles: true, leader: None, last_leader, ..facts.clone() });
-        let role = format!("*5|$5|slave|${}|{host}|:{port}|$7|connect|:0|", host.len());
+        let role = format!("*5|$5|slave|${}|{host}|:{port}|$7|connect|:-1|", host.len());
         check(&mut conn, &[("ROLE", &role)]).await;
         let info = conn.text("INFO replication").await;
         let lines = format!("role:slave\nmaster_host:{host}\nmaster_port:{port}\nmaster_link_status:down\n");

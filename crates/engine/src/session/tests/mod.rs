@@ -8,6 +8,7 @@ mod connection;
 mod golden;
 mod host_hooks;
 mod node;
+mod outage;
 mod outcomes;
 mod overlap;
 mod pipeline;

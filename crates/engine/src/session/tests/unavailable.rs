@@ -82,7 +82,7 @@ async fn outcome(state: State, request: &str, is_silent: bool) -> Outcome {
     }
 }
 
-fn request_of(command: &Command) -> String {
+pub(super) fn request_of(command: &Command) -> String {
     let name = command.full_name().replace('|', " ");
     let missing = (command.arity.unsigned_abs() as usize).saturating_sub(name.split(' ').count());
     name + &" 1".repeat(missing)

@@ -184,3 +184,24 @@ async fn the_pipeline_of_a_closed_client_ends_at_the_error_of_an_outage() {
         assert_eq!(line(&mut other).await, if is_read { ":1" } else { ":0" }, "{first}");
     }
 }
+
+/// The node cannot see whether a client has closed behind a long pipeline, so this one stays connected.
+#[tokio::test(start_paused = true)]
+async fn no_input_runs_behind_a_write_that_an_outage_has_dropped() {
+    for (first, error, length, continues) in [
+        ("INCR first", "CLUSTERDOWN no leader", 3 * GROUP_REQUESTS_MAX, false),
+        ("INCR first", "LOADING no leader", 100 * GROUP_REQUESTS_MAX, false),
+        ("INCR first", "MISCONF no space", 3 * GROUP_REQUESTS_MAX, true),
+        ("GET first", "BUSY a script", 3 * GROUP_REQUESTS_MAX, true),
+        ("INCR first", "CLUSTERDOWN no leader", 0, true),
+    ] {
+        let backend = Arc::<InMemoryBackend>::default();
+        let (mut job, mut other) = (connect(&backend), connect(&backend));
+        backend.fail_next(Failure::Refused(error.into()));
+        send(&mut job, &format!("{first}\r\nROLE\r\n{}INCR last\r\n", "PING\r\n".repeat(length))).await;
+        assert_eq!(line(&mut job).await, format!("-{error}"));
+        send(&mut other, "EXISTS last\r\n").await;
+        let outcome = (line(&mut other).await == ":1", backend.context().clients.len() == 2);
+        assert_eq!(outcome, (continues, continues), "{first}, {error}, {length}");
+    }
+}

@@ -87,7 +87,7 @@ impl Client {
     }
 
     /// Repeats a command until it succeeds.
-    async fn require(&mut self, words: &[&str]) {
+    pub(super) async fn require(&mut self, words: &[&str]) {
         self.request(words, &[]).await.expect("no error is final");
     }
 

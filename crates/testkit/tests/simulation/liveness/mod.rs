@@ -11,6 +11,7 @@ mod clients;
 mod corruption;
 mod late_replies;
 pub(crate) mod scenario;
+mod waiters;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -56,7 +57,7 @@ impl Run {
             // The majority needs an operator if all of its nodes are in doubt.
             self.limit_crashes(&mut transient, 1);
         }
-        let is_calm = transient.is_empty();
+        let (is_calm, waiters) = (transient.is_empty(), self.start_waiters());
         if is_calm && scenario.has_late_replies() {
             self.confirm_replaced_leader(scenario)?;
         } else if is_calm {
@@ -80,7 +81,9 @@ impl Run {
 
         let may_fail_over = !is_calm || !minority.is_empty() || scenario.theme == Theme::CorruptRecord;
         let timeout = scenario.progress_timeout(may_fail_over);
-        self.require_progress(scenario, &must_serve(&majority, &faults), timeout)?;
+        let serving = must_serve(&majority, &faults);
+        self.require_progress(scenario, &serving, timeout)?;
+        self.require_release(waiters, serving[0], timeout)?;
         self.set_quiet(false);
         self.heal();
         Ok(())

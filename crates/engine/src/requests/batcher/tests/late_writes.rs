@@ -273,6 +273,26 @@ async fn a_pipe_survives_a_long_read_between_its_writes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reset_during_a_short_freeze_drops_the_write_and_a_close_does_not() {
+    for (freeze, was_reset, is_sent) in
+        [(SECOND, true, false), (SECOND, false, true), (SECOND / 4, true, true)]
+    {
+        let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+        batcher.connect(Some(Box::new(leader.clone())));
+        let client = client(&batcher);
+        batcher.late.clients.stalls.note_running(false);
+        advance(freeze).await;
+        batcher.late.clients.stalls.note_running(false);
+        client.note_input_ended();
+        if was_reset {
+            client.presence.note_reset();
+        }
+        let _reply = submit(&batcher, &client, one_write(false)).await;
+        assert_eq!(dropped(&batcher), u64::from(!is_sent), "{freeze:?}, {was_reset}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_client_may_have_given_up_in_the_listen_backlog() {
     for (wait_max, is_silent, requests) in
         [(SECOND / 100, false, 1), (SECOND / 10, false, 0), (SECOND / 10, true, 1)]
@@ -286,5 +306,22 @@ async fn a_client_may_have_given_up_in_the_listen_backlog() {
         advance(SECOND / 2).await;
         batcher.connect(Some(Box::new(leader.clone())));
         assert_eq!(leader.requests(0), requests, "{wait_max:?}, {is_silent}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interruption_ends_the_writes_of_connections_and_keeps_those_of_in_process_callers() {
+    for is_sent in [false, true] {
+        let (batcher, leader) = (batcher(Limits::default()), RecordingLeader::default());
+        batcher.connect(is_sent.then(|| Box::new(leader.clone()) as _));
+        let (remote, embedded) = (client(&batcher), client(&batcher));
+        embedded.set_direct_caller(true);
+        let (write, kept) = (write_as(&batcher, &remote).await, write_as(&batcher, &embedded).await);
+        batcher.interrupt();
+        assert_eq!((remote.is_killed(), embedded.is_killed()), (is_sent, false));
+        if !is_sent {
+            assert_eq!(write.await.unwrap(), Err(Failure::Refused(NO_LEADER.into())));
+        }
+        assert!(!kept.is_finished());
     }
 }
