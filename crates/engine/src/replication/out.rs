@@ -17,8 +17,9 @@ const LONG_COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 /// A node's part in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// It loads its data, or has not yet waited `hold-max` for its first leader.
+    /// It loads its data and catches up.
     Starting,
+    /// It has started, or its start has made no progress for `hold-max`.
     Running,
     /// It was removed or fenced, or has stopped.
     Ended,

@@ -18,7 +18,7 @@ use crate::worker::{SeedResult, Worker};
 use crate::{services, sites};
 
 /// The mutations of `quick`, which the first seeds find.
-const QUICK: [Mutation; 8] = [
+const QUICK: [Mutation; 9] = [
     Mutation::ConflictKept,
     Mutation::Unsynced,
     Mutation::SnapshotWithoutOrigins,
@@ -27,6 +27,7 @@ const QUICK: [Mutation; 8] = [
     Mutation::SwapGroups,
     Mutation::RunBehindDroppedGroup,
     Mutation::InvalidationDelayed,
+    Mutation::SubscriberKept,
 ];
 /// The mutations that only service runs can find.
 const IN_SERVICES: [Mutation; 7] = [

@@ -27,13 +27,15 @@ impl Status {
 
     async fn watch_outages(&self) {
         let (clients, outage) = (&self.context.clients, &self.context.outage);
+        let hold = self.config.options.limits.hold;
         // A fault takes the readiness timeout to show.
-        let hold = self.config.options.limits.hold.saturating_sub(self.config.readiness_timeout());
-        let enforcement_delay = hold.max(ANNOUNCEMENT_DELAY);
+        let enforcement_delay = hold.saturating_sub(self.config.readiness_timeout()).max(ANNOUNCEMENT_DELAY);
         let mut rounds = self.peers.transport().ticker().every(CHECK_INTERVAL);
         // It counts checks, so a pause of this process adds nothing.
         let mut out_for: Option<Duration> = None;
         let mut has_told_clients = false;
+        // The applied index, and for how long it has not changed.
+        let mut applied = (0, Duration::ZERO);
         loop {
             rounds.tick().await;
             let (health, before) = (self.health(), outage.stage());
@@ -41,7 +43,9 @@ impl Status {
             if health.is_err() || self.replication.get().is_none_or(|replication| replication.is_delayed()) {
                 *self.last_delay.lock() = Instant::now();
             }
-            let is_out = health.is_err_and(|cause| self.situation(cause, before).is_out());
+            let index = self.shared.applied();
+            applied = (index, if index == applied.0 { applied.1 + CHECK_INTERVAL } else { Duration::ZERO });
+            let is_out = health.is_err_and(|cause| self.situation(cause, before, applied.1 >= hold).is_out());
             out_for = is_out.then(|| out_for.map_or(Duration::ZERO, |time| time + CHECK_INTERVAL));
             let stage = match out_for {
                 None => Outage::None,
@@ -76,7 +80,7 @@ impl Status {
         self.replication.get().inspect(|replication| replication.interrupt_writes());
     }
 
-    fn situation(&self, cause: NotReady, outage: Outage) -> Situation {
+    fn situation(&self, cause: NotReady, outage: Outage, is_stuck: bool) -> Situation {
         let facts = self.facts();
         let peer = |member: &MemberFacts| Peer {
             state: self.peers.state(NodeId(member.id)),
@@ -85,7 +89,7 @@ impl Status {
         let command = self.context.long_commands.longest();
         Situation {
             cause,
-            part: self.part(),
+            part: self.part(is_stuck),
             has_quorum: facts.in_touch,
             is_voter: facts.members.iter().any(|member| member.id == facts.node && member.voter),
             command_time: Duration::from_millis(command.map_or(0, |command| command.running_ms)),
@@ -94,10 +98,15 @@ impl Status {
         }
     }
 
-    fn part(&self) -> Part {
+    /// `is_stuck`: it has applied nothing for `hold-max`.
+    fn part(&self, is_stuck: bool) -> Part {
         match self.lifecycle.stage() {
             Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Configuring => {
-                Part::Starting
+                if is_stuck {
+                    Part::Running
+                } else {
+                    Part::Starting
+                }
             }
             Stage::Leaderless | Stage::Serving | Stage::Reloading => Part::Running,
             Stage::Removed | Stage::Ended => Part::Ended,
