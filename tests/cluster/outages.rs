@@ -157,6 +157,31 @@ fn a_read_waits_its_turn_behind_a_bulk_job_that_outlasts_hold_max() {
 }
 
 #[test]
+fn a_long_transaction_of_short_reads_sends_no_client_away() {
+    /// Longer than it takes to enforce an outage, and to end its requests.
+    const LONG: Duration = Duration::from_secs(7);
+    let cluster = start_cluster(3, &["--hold-max", "2s", "--election", "500ms"]);
+    let node = cluster.follower();
+    let (mut reader, mut writer, mut reads) = (cluster.client(node), cluster.client(cluster.leader()), 16);
+    let word = "x".repeat(300);
+    call_ok(&mut writer, &["SET", "word", &word]);
+    // The transaction grows until it is long enough on this machine.
+    wait_until("a transaction has been long", || {
+        reader
+            .send(&[vec![&["MULTI"][..]], vec![&["LCS", "word", "word", "LEN"][..]; reads]].concat())
+            .unwrap();
+        (0..=reads).for_each(|_| drop(reader.receive().unwrap()));
+        let began = Instant::now();
+        reader.send(&[&["EXEC"]]).unwrap();
+        while reader.receive_within(Duration::from_millis(100)).expect("it is not disconnected").is_none() {
+            writer.call(&["INCR", "n"]).unwrap();
+        }
+        reads = (reads as f64 * (1.3 * LONG.div_duration_f64(began.elapsed())).min(16.0)) as usize;
+        began.elapsed() > LONG
+    });
+}
+
+#[test]
 fn a_failover_changes_no_role() {
     let mut cluster = start_cluster(3, &[]);
     let (leader, survivor) = (cluster.leader(), cluster.follower());

@@ -97,6 +97,8 @@ pub(crate) struct SharedState {
     summary: Mutex<(DataSummary, Option<Instant>)>,
     /// When the apply task took the entries that it is applying now.
     applying_since: Mutex<Option<Instant>>,
+    /// Since when it has been waiting for a read to release the lock.
+    behind_read_since: Mutex<Option<Instant>>,
     /// The Lua state of the apply task, which changes threads after each long command.
     interpreter: Mutex<Interpreter>,
     pub(crate) batch_observer: OnceLock<BatchObserver>,
@@ -272,7 +274,15 @@ impl SharedState {
         if let Some(replicated) = self.replicated.try_write_for(WRITE_LOCK_TIMEOUT) {
             return replicated;
         }
-        run_blocking(|| self.replicated.write())
+        *self.behind_read_since.lock() = Some(Instant::now());
+        let replicated = run_blocking(|| self.replicated.write());
+        *self.behind_read_since.lock() = None;
+        replicated
+    }
+
+    /// Returns for how long a read has kept the apply task waiting, if that is long.
+    pub(crate) fn time_behind_read(&self) -> Option<Duration> {
+        self.behind_read_since.lock().map(|since| since.elapsed()).filter(|time| *time >= BUSY_TIMEOUT)
     }
 
     /// Runs a short step that moves data in memory without changing it. Returns `None` if the lock is in use: behind a

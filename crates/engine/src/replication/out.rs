@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use super::health::NotReady;
+use super::health::{Bottleneck, NotReady};
 
 /// A command is work, not a fault: it ends, and its node then answers the writes behind it. Clients that are moved away
 /// sooner would resend them. This exceeds the time of the slowest script within the default step budget.
@@ -52,8 +52,8 @@ pub(crate) struct Situation {
     /// Whether a leader with a quorum has confirmed it within the readiness timeout.
     pub(crate) has_quorum: bool,
     pub(crate) is_voter: bool,
-    /// The time for which its longest command has been running.
-    pub(crate) command_time: Duration,
+    /// For how long one command or one transaction of reads has been running, if that is long.
+    pub(crate) command_time: Option<Duration>,
     /// The other members that its clients could use.
     pub(crate) peers: Vec<Peer>,
     /// Whether it has announced an outage that still lasts.
@@ -65,9 +65,18 @@ impl Situation {
         match (self.part, &self.cause) {
             (Part::Ended, _) | (_, NotReady::OtherCluster { .. }) => true,
             (Part::Starting, _) | (_, NotReady::Draining | NotReady::AwaitingVote { .. }) => false,
-            (_, NotReady::LongCommand { .. }) if self.command_time < LONG_COMMAND_TIMEOUT => false,
+            _ if self.is_working() => false,
             _ => self.has_ready_peer() || !(self.has_quorum || self.is_in_election()),
         }
+    }
+
+    /// Whether it only waits for a command that is not overdue.
+    fn is_working(&self) -> bool {
+        use NotReady::{Lagging, LongCommand, WritesStalled};
+        matches!(
+            self.cause,
+            LongCommand { .. } | Lagging { bottleneck: Bottleneck::Apply, .. } | WritesStalled
+        ) && self.command_time.is_some_and(|time| time < LONG_COMMAND_TIMEOUT)
     }
 
     fn has_ready_peer(&self) -> bool {
@@ -89,7 +98,6 @@ impl Situation {
 mod tests {
     use super::PeerState::{Leaderless, Ready, Unavailable, Unsteady};
     use super::*;
-    use crate::replication::health::Bottleneck;
 
     const FAULTS: [NotReady; 7] = [
         NotReady::DiskFull,
@@ -107,7 +115,7 @@ mod tests {
             part: Part::Running,
             has_quorum: true,
             is_voter: true,
-            command_time: Duration::ZERO,
+            command_time: None,
             peers: peers.iter().map(|state| Peer { state: *state, is_voter: true }).collect(),
             was_out: false,
         }
@@ -174,12 +182,15 @@ mod tests {
 
     #[test]
     fn a_command_is_a_fault_once_it_is_overdue() {
-        let running = |command_time, peers| Situation {
-            command_time,
-            ..with_quorum(NotReady::LongCommand { command: "EVAL".into() }, peers)
-        };
-        assert!(!running(LONG_COMMAND_TIMEOUT / 2, &[Ready]).is_out());
-        assert!(running(LONG_COMMAND_TIMEOUT, &[Ready]).is_out());
-        assert!(!running(LONG_COMMAND_TIMEOUT, &[Unavailable]).is_out());
+        let lagging = NotReady::Lagging { entries: 1, bottleneck: Bottleneck::Apply };
+        for cause in [NotReady::LongCommand { command: "EVAL".into() }, lagging, NotReady::WritesStalled] {
+            let running =
+                |time, peers| Situation { command_time: Some(time), ..with_quorum(cause.clone(), peers) };
+            assert!(!running(LONG_COMMAND_TIMEOUT / 2, &[Ready]).is_out());
+            assert!(running(LONG_COMMAND_TIMEOUT, &[Ready]).is_out());
+            assert!(!running(LONG_COMMAND_TIMEOUT, &[Unavailable]).is_out());
+        }
+        let command_time = Some(LONG_COMMAND_TIMEOUT / 2);
+        assert!(Situation { command_time, ..without_quorum(&[Unavailable, Unavailable]) }.is_out());
     }
 }

@@ -86,13 +86,14 @@ impl Status {
             state: self.peers.state(NodeId(member.id)),
             is_voter: member.voter,
         };
-        let command = self.context.long_commands.longest();
+        let command =
+            self.context.long_commands.longest().map(|command| Duration::from_millis(command.running_ms));
         Situation {
             cause,
             part: self.part(is_stuck),
             has_quorum: facts.in_touch,
             is_voter: facts.members.iter().any(|member| member.id == facts.node && member.voter),
-            command_time: Duration::from_millis(command.map_or(0, |command| command.running_ms)),
+            command_time: command.max(self.shared.time_behind_read()),
             peers: facts.others().map(peer).collect(),
             was_out: outage >= Outage::Announced,
         }
