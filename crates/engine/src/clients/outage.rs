@@ -35,6 +35,8 @@ pub(crate) struct OutageState {
     unready_since: Mutex<Option<Instant>>,
     /// When the last enforcement began.
     enforced: Mutex<Option<Instant>>,
+    /// How long a request waits before it is rejected.
+    pub(crate) backoff: Mutex<Duration>,
 }
 
 impl OutageState {
@@ -55,6 +57,7 @@ impl OutageState {
     /// Enforces an outage that never ends, whatever a check that is in progress finds.
     pub(crate) fn set_final(&self) {
         self.stage.store(FINAL, Relaxed);
+        *self.backoff.lock() = Duration::ZERO;
         self.note_readiness(false);
     }
 
@@ -95,6 +98,13 @@ impl ClientRegistry {
     /// Closes those connections without the reply.
     pub(crate) fn disconnect_revoked(&self) {
         self.connected().filter(|client| client.is_revoked()).for_each(|client| client.kill());
+    }
+
+    /// Closes the connections that have sent nothing for this long.
+    pub(crate) fn disconnect_idle(&self, time: Duration) {
+        let is_idle =
+            |client: &Arc<ConnectedClient>| !client.is_executing() && client.idle_seconds() >= time.as_secs();
+        self.connected().filter(is_idle).for_each(|client| client.kill());
     }
 
     /// Returns the clients that have a connection. An in-process caller has no other node to go to.

@@ -146,7 +146,7 @@ impl<B: Backend> Session<B> {
             }
         }
         // Once per group, or a full node would take a commit for each write that it rejects.
-        let mut may_wait_for_memory = true;
+        let mut may_wait = true;
         loop {
             let pauses = self.output.is_full() && !requests.is_empty();
             if requests.is_empty() || pauses || self.pending.is_full() || self.pending.changes_settings() {
@@ -160,13 +160,13 @@ impl<B: Backend> Session<B> {
                 if self.output.is_full() && !requests.is_empty() {
                     return Flow::More;
                 }
-                may_wait_for_memory = true;
+                may_wait = true;
             }
             if self.client.is_revoked() || self.must_disconnect() && !requests.is_empty() {
                 return Flow::Close;
             }
             let Some(request) = requests.pop_front() else { return Flow::Continue };
-            match self.step(request, &mut may_wait_for_memory).await {
+            match self.step(request, &mut may_wait).await {
                 // A write that has run alone, such as `BLPOP`, needs its invalidations too.
                 Step::Taken if self.tracking.is_on() && !self.has_outstanding() => self.finish_pushes(),
                 Step::Taken => {}
@@ -182,17 +182,20 @@ impl<B: Backend> Session<B> {
     /// Processes one request: adds it to the pending ones, or replies to it.
     ///
     /// Rare futures are boxed, so that they do not enlarge every connection's task.
-    async fn step(&mut self, request: Request, may_wait_for_memory: &mut bool) -> Step {
+    async fn step(&mut self, request: Request, may_wait: &mut bool) -> Step {
         if (self.login.awaits_startup() || self.login.is_protected())
             && Box::pin(self.await_start(&request)).await == Flow::Close
         {
             return Step::Close;
         }
         let command = loop {
-            match self.resolve_command(&request, *may_wait_for_memory) {
+            match self.resolve_command(&request, *may_wait) {
                 Ok(Some(command)) => break command,
                 Ok(None) => match Box::pin(self.flush()).await {
-                    Flow::Continue => *may_wait_for_memory = false,
+                    Flow::Continue => {
+                        Box::pin(self.back_off()).await;
+                        *may_wait = false;
+                    }
                     Flow::More => return Step::Retry(request),
                     Flow::Close => return Step::Close,
                 },
@@ -241,7 +244,7 @@ impl<B: Backend> Session<B> {
             return Step::Taken;
         }
         self.note_idle_query(self.db, command, &request);
-        *may_wait_for_memory = *may_wait_for_memory || self.renews_memory_wait(command, route);
+        *may_wait = *may_wait || self.renews_memory_wait(command, route);
         // Copy the request, so that a blocked client does not pin the input buffer.
         let request = if blocks {
             let copy = Request::from_args(request.args());
@@ -323,8 +326,8 @@ impl<B: Backend> Session<B> {
         command.may_write() && !(command.runs_script && declares_none())
     }
 
-    /// Returns the request's command, or rejects the request. `None` if earlier requests must complete first: their
-    /// writes may free the memory that it needs, or its rejection may close the connection.
+    /// Returns the request's command, or rejects the request. `None` if it must wait first: earlier
+    /// writes may free the memory that it needs, its rejection may close the connection, or an outage has a backoff.
     fn resolve_command(
         &mut self,
         request: &Request,
@@ -336,7 +339,9 @@ impl<B: Backend> Session<B> {
             Err(Rejection::Error(Error::OutOfMemory)) if may_wait && self.has_outstanding_writes() => {
                 Ok(None)
             }
-            Err(Rejection::Unavailable(..)) if self.has_outstanding() => Ok(None),
+            Err(Rejection::Unavailable(..)) if self.has_outstanding() || may_wait && self.has_backoff() => {
+                Ok(None)
+            }
             Err(rejection) => Err(self.reply_to_rejection(Args::new(&args), rejection)),
         }
     }

@@ -1,9 +1,9 @@
 //! Requests to a node that is [out](crate::replication::out). To its clients it looks like a Redis that has crashed, which is
 //! the failure that every library handles. Monitors still get their replies.
 //!
-//! Once the outage is [enforced](Outage::Enforced), a request that needs the cluster fails at once, so that each
-//! connection of a pool does not cost its client another `hold-max`. The error is `-LOADING`, as from a Redis that is
-//! restarting: workers that reconnect wait through that, and exit at `-CLUSTERDOWN`.
+//! Once the outage is [enforced](Outage::Enforced), a request that needs the cluster fails after a backoff that starts at
+//! zero, so that each connection of a pool does not cost its client another `hold-max`. The error is `-LOADING`, as from a
+//! Redis that is restarting: workers that reconnect wait through that, and exit at `-CLUSTERDOWN`.
 
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ use super::execute::ArgList;
 use super::stats::StatsIndex;
 use super::{Flow, Session};
 use crate::clients::outage::Outage;
+
+const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<B: Backend> Session<B> {
     /// Whether an outage has reached this stage. The published one ends slightly late.
@@ -41,6 +43,22 @@ impl<B: Backend> Session<B> {
         let route = command.route_of(args.as_slice().iter().copied());
         let cause = self.backend.readiness().err().filter(|_| self.needs_cluster(command, route))?;
         Some(format!("LOADING This node is out of service: {cause}; the command was not executed"))
+    }
+
+    pub(super) fn has_backoff(&self) -> bool {
+        self.is_sent_away(Outage::Enforced) && !self.backend.context().outage.backoff.lock().is_zero()
+    }
+
+    /// Waits for the backoff of an enforced outage, or for the end of that outage.
+    pub(super) async fn back_off(&mut self) {
+        let began = tokio::time::Instant::now();
+        while self.is_sent_away(Outage::Enforced) {
+            let left = self.backend.context().outage.backoff.lock().saturating_sub(began.elapsed());
+            if left.is_zero() {
+                return;
+            }
+            tokio::time::sleep(left.min(RECOVERY_POLL_INTERVAL)).await;
+        }
     }
 
     fn needs_cluster(&self, command: &Command, route: Route) -> bool {

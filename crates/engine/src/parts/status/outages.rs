@@ -18,6 +18,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(1_250);
 /// How long an interrupted request may take to get its error, which tells its client that it had no effect.
 const ERROR_TIMEOUT: Duration = Duration::from_secs(2);
+/// A request waits for this fraction of the time since the enforcement, up to `hold-max`, before it is rejected. A client that
+/// still comes back has no other node, and its library sees no reason for a backoff, because `PING` succeeds. Celery then
+/// leaks a connection with each attempt.
+const BACKOFF_DIVISOR: u32 = 30;
+/// Idle connections are closed before that wait grows long, because redis-py would repeat a request on one of them at the
+/// same address. Monitors poll more often.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Status {
     pub(crate) fn start_outage_watch(self: &Arc<Self>, tasks: &Tasks) {
@@ -54,12 +61,19 @@ impl Status {
                 Some(_) => Outage::Enforced,
             };
             outage.set_stage(stage);
+            let enforced_for = out_for.unwrap_or_default().saturating_sub(enforcement_delay);
+            // A starting node fails `PING`.
+            self.slow_down_retries(if self.lifecycle.has_caught_up() {
+                enforced_for
+            } else {
+                Duration::ZERO
+            });
             match stage {
                 Outage::Enforced => {
                     clients.disconnect_listeners();
                     if before != Outage::Enforced {
                         self.interrupt_requests();
-                    } else if out_for >= Some(enforcement_delay.saturating_add(ERROR_TIMEOUT)) {
+                    } else if enforced_for >= ERROR_TIMEOUT {
                         clients.disconnect_revoked();
                     }
                 }
@@ -78,6 +92,14 @@ impl Status {
         self.context.clients.revoke_running();
         self.context.outage.interrupt_reads();
         self.replication.get().inspect(|replication| replication.interrupt_writes());
+    }
+
+    fn slow_down_retries(&self, enforced_for: Duration) {
+        *self.context.outage.backoff.lock() =
+            (enforced_for / BACKOFF_DIVISOR).min(self.config.options.limits.hold);
+        if enforced_for >= IDLE_TIMEOUT {
+            self.context.clients.disconnect_idle(IDLE_TIMEOUT);
+        }
     }
 
     fn situation(&self, cause: NotReady, outage: Outage, is_stuck: bool) -> Situation {

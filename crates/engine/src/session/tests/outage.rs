@@ -129,3 +129,33 @@ async fn only_the_clients_that_wait_for_the_node_are_disconnected() {
         assert_eq!(entry.is_killed(), waits, "{request}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_waits_for_the_backoff_and_runs_if_the_outage_ends_meanwhile() {
+    const BACKOFF: Duration = Duration::from_secs(4);
+    for (outage, waited, reply) in [(2 * BACKOFF, BACKOFF, OUT_OF_SERVICE), (BACKOFF / 2, BACKOFF / 2, ":1|")]
+    {
+        let mut client = TestClient::new();
+        let (node, began) = (client.backend(), tokio::time::Instant::now());
+        node.set_out(true);
+        *node.context().outage.backoff.lock() = BACKOFF;
+        assert_eq!((client.run("PING").await.as_str(), began.elapsed()), ("+PONG|", Duration::ZERO));
+        tokio::spawn(async move {
+            tokio::time::sleep(outage).await;
+            node.set_out(false);
+        });
+        assert!(client.run("INCR a").await.starts_with(reply), "{outage:?}");
+        assert_eq!(began.elapsed().as_secs(), waited.as_secs());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_connection_is_closed_and_one_that_polls_is_not() {
+    const IDLE: Duration = Duration::from_secs(30);
+    let idle = TestClient::new();
+    let mut polling = TestClient::to(&idle.backend());
+    tokio::time::advance(IDLE).await;
+    polling.run("PING").await;
+    idle.backend().context().clients.disconnect_idle(IDLE);
+    assert_eq!([idle, polling].map(|client| client.session.client().is_killed()), [true, false]);
+}
