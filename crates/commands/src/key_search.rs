@@ -18,7 +18,7 @@ pub struct KeyPosition {
 }
 
 /// The keys of a request; usually few.
-pub type KeyPositions = SmallVec<[KeyPosition; 4]>;
+pub type KeyPositions = SmallVec<KeyPosition, 4>;
 
 /// Returns a request's keys in specification order, or `None` if the arguments are malformed.
 pub fn keys(command: &Command, args: Args<'_>) -> Option<KeyPositions> {

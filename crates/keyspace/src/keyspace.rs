@@ -25,7 +25,7 @@ pub struct Keyspace {
     is_tracking: bool,
     is_feeding: bool,
     /// While changes can be rolled back: the databases that have a journal.
-    journaled: Option<SmallVec<[DbIndex; 4]>>,
+    journaled: Option<SmallVec<DbIndex, 4>>,
     journal_charge: JournalCharge,
     pub(crate) gate: Option<Gate>,
     pub(crate) fork_budget: Option<ForkBudget>,

@@ -11,11 +11,11 @@ use smallvec::SmallVec;
 use crate::inline::hex_digit;
 
 /// A number's text, on the stack.
-pub type NumberText = SmallVec<[u8; 32]>;
+pub type NumberText = SmallVec<u8, 32>;
 
 /// An integer in decimal.
 pub fn format_integer(value: i64) -> NumberText {
-    NumberText::from_slice(itoa::Buffer::new().format(value).as_bytes())
+    NumberText::from(itoa::Buffer::new().format(value).as_bytes())
 }
 
 /// A double as Redis 7.2 writes it in replies and in `OBJECT`-like texts: `inf`, `-inf`, `nan`, `-0`, integers up to
@@ -23,13 +23,13 @@ pub fn format_integer(value: i64) -> NumberText {
 /// (an exponent once more than about seven zeros would be needed).
 pub fn format_double(value: f64) -> NumberText {
     if value.is_nan() {
-        return NumberText::from_slice(b"nan");
+        return NumberText::from(b"nan");
     }
     if value.is_infinite() {
-        return NumberText::from_slice(if value > 0.0 { b"inf" } else { b"-inf" });
+        return NumberText::from(if value > 0.0 { b"inf".as_slice() } else { b"-inf" });
     }
     if value == 0.0 {
-        return NumberText::from_slice(if value.is_sign_negative() { b"-0" } else { b"0" });
+        return NumberText::from(if value.is_sign_negative() { b"-0".as_slice() } else { b"0" });
     }
     match exact_integer(value) {
         Some(integer) => format_integer(integer),
@@ -213,31 +213,31 @@ fn lay_out(digits: &[u8], exponent: i64, out: &mut NumberText) {
     let count = i64::try_from(digits.len()).unwrap_or(i64::MAX);
     let shift = exponent - (count - 1); // the value is the digits as an integer, times 10^shift
     if shift >= 0 && exponent < count + 7 {
-        out.extend_from_slice(digits);
+        out.extend_from_slice_copy(digits);
         out.extend(repeat_n(b'0', usize::try_from(shift).unwrap_or(0)));
     } else if shift < 0 && (shift > -7 || exponent.abs() < 4) {
         match usize::try_from(exponent + 1) {
             Ok(whole @ 1..) => {
                 let (whole, fraction) = digits.split_at_checked(whole).unwrap_or((digits, &[]));
-                out.extend_from_slice(whole);
+                out.extend_from_slice_copy(whole);
                 out.push(b'.');
-                out.extend_from_slice(fraction);
+                out.extend_from_slice_copy(fraction);
             }
             _ => {
-                out.extend_from_slice(b"0.");
+                out.extend_from_slice_copy(b"0.");
                 out.extend(repeat_n(b'0', usize::try_from(-exponent - 1).unwrap_or(0)));
-                out.extend_from_slice(digits);
+                out.extend_from_slice_copy(digits);
             }
         }
     } else {
         let (first, fraction) = digits.split_at_checked(1).unwrap_or((digits, &[]));
-        out.extend_from_slice(first);
+        out.extend_from_slice_copy(first);
         if !fraction.is_empty() {
             out.push(b'.');
-            out.extend_from_slice(fraction);
+            out.extend_from_slice_copy(fraction);
         }
-        out.extend_from_slice(if exponent < 0 { b"e-" } else { b"e+" });
-        out.extend_from_slice(&format_integer(exponent.abs()));
+        out.extend_from_slice_copy(if exponent < 0 { b"e-" } else { b"e+" });
+        out.extend_from_slice_copy(&format_integer(exponent.abs()));
     }
 }
 
@@ -246,7 +246,7 @@ struct Ascii(NumberText);
 
 impl std::fmt::Write for Ascii {
     fn write_str(&mut self, text: &str) -> std::fmt::Result {
-        self.0.extend_from_slice(text.as_bytes());
+        self.0.extend_from_slice_copy(text.as_bytes());
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 use crate::error::ProtocolError;
 
-pub(crate) type ArgRanges = SmallVec<[Range<u32>; 8]>;
+pub(crate) type ArgRanges = SmallVec<Range<u32>, 8>;
 
 /// The arguments of one client request, the command's name first.
 #[derive(Clone, PartialEq, Eq)]
@@ -48,12 +48,12 @@ impl Request {
         I: IntoIterator<Item: AsRef<[u8]>>,
     {
         // A small frame is assembled on the stack, so that it is allocated once.
-        let mut frame = SmallVec::<[u8; 256]>::new();
+        let mut frame = SmallVec::<u8, 256>::new();
         let mut ranges = ArgRanges::new();
         for arg in args {
             let arg = arg.as_ref();
             ranges.push(offset(frame.len())?..offset(frame.len().saturating_add(arg.len()))?);
-            frame.extend_from_slice(arg);
+            frame.extend_from_slice_copy(arg);
         }
         let frame = if frame.spilled() { frame.into_boxed_slice() } else { Box::from(&frame[..]) };
         Ok(Self::new(frame.into(), ranges))

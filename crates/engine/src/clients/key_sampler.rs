@@ -216,7 +216,7 @@ impl HotKeys {
 }
 
 fn keys<'a>(command: &Command, args: impl Iterator<Item = &'a [u8]>) -> impl Iterator<Item = &'a [u8]> {
-    let args: SmallVec<[&[u8]; 16]> = args.collect();
+    let args: SmallVec<&[u8], 16> = args.collect();
     let positions = quorate_commands::keys(command, Args::new(&args)).unwrap_or_default();
     positions.into_iter().filter_map(move |position| args.get(position.index).copied())
 }

@@ -23,7 +23,7 @@ pub(crate) struct LongCommands(Mutex<Vec<Option<Running>>>);
 #[derive(Debug)]
 struct Running {
     command: &'static Command,
-    argument: SmallVec<[u8; ARGUMENT_BYTES_MAX]>,
+    argument: SmallVec<u8, ARGUMENT_BYTES_MAX>,
     client: Option<Arc<ConnectedClient>>,
     origin: Option<NodeId>,
     since: Instant,
@@ -46,7 +46,7 @@ impl LongCommands {
     ) -> Listed<'_> {
         // The first argument of a container is the subcommand, so no password is copied.
         let first = args.get(1).unwrap_or_default();
-        let argument = SmallVec::from_slice(&first[..first.len().min(ARGUMENT_BYTES_MAX)]);
+        let argument = SmallVec::from(&first[..first.len().min(ARGUMENT_BYTES_MAX)]);
         let running = Running { command, argument, client, origin, since: Instant::now() };
         let mut all = self.0.lock();
         let place = all.iter().position(Option::is_none).unwrap_or(all.len());

@@ -15,7 +15,7 @@ use super::call_stats::CallContext;
 pub(crate) struct TrialStats<'a> {
     node: &'a CallContext<'a>,
     /// Bounded by the trial's step budget.
-    calls: RefCell<SmallVec<[(&'static Command, Duration); 8]>>,
+    calls: RefCell<SmallVec<(&'static Command, Duration), 8>>,
     lookups: Lookups,
 }
 

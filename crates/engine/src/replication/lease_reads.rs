@@ -32,7 +32,7 @@ const ENTRIES_MAX: usize = 128;
 const BYTES_MAX: usize = 256 * 1024;
 const KEYS_MAX: usize = 1024;
 
-type Keys<'a> = SmallVec<[(DbIndex, &'a [u8]); 4]>;
+type Keys<'a> = SmallVec<(DbIndex, &'a [u8]), 4>;
 
 /// The state of this node's lease reads. The reads of one pipeline count as one.
 #[derive(Default)]
@@ -64,7 +64,7 @@ impl LeaseReads {
     ) -> bool {
         let Some(keys) = keys_of(reads) else { return false };
         let Some(last) = raft.entry_of_current_leader(index) else { return false };
-        let hashes: SmallVec<[u64; 4]> = keys.iter().map(|(_, key)| footprint::hash(key)).collect();
+        let hashes: SmallVec<u64, 4> = keys.iter().map(|(_, key)| footprint::hash(key)).collect();
         // Loaded before the state is read, so that every entry that the state lacks has a footprint.
         let applied = shared.applied();
         let effects = self

@@ -46,7 +46,7 @@ pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
 pub const GROUP_READS_MAX: usize = 128;
 
 /// The arguments of a request, without allocation in the common case.
-pub(super) type ArgList<'a> = SmallVec<[&'a [u8]; 16]>;
+pub(super) type ArgList<'a> = SmallVec<&'a [u8], 16>;
 
 /// The outcome of processing one request.
 pub(super) enum Step {

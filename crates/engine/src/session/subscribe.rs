@@ -183,7 +183,7 @@ impl Change {
         notifications: &Arc<Notifications>,
     ) -> [Slot; 2] {
         let Change { kind, adds, names, confirmation } = self;
-        let counts: SmallVec<[_; 1]> =
+        let counts: SmallVec<_, 1> =
             names.iter().map(|name| (kind, name.clone(), if adds { 1 } else { -1 })).collect();
         let (client, guard) = (client.handle(), RecountGuard(Some(Arc::clone(notifications))));
         let pending = adds.then(|| notifications.pending_channels.add(names.clone()));

@@ -9,7 +9,7 @@ use crate::Blob;
 /// The pairs of a [`super::CowMap`], ordered by (hash, key).
 pub struct Iter<'a, V> {
     /// Nodes above the bucket, each with the next child to visit. A million keys need three.
-    above: SmallVec<[(&'a Node<V>, usize); 4]>,
+    above: SmallVec<(&'a Node<V>, usize), 4>,
     bucket: Option<&'a Bucket<V>>,
     /// Next pair of the bucket.
     index: usize,

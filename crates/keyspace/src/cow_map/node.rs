@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::bucket::{Bucket, LEN_MAX, MERGED_LEN_MAX};
 use crate::Blob;
@@ -79,7 +79,7 @@ pub(super) struct Node<V> {
     /// Bit `s` is set where a child begins at branch `s`; bit 0 always is.
     pub(super) starts: u64,
     /// In branch order, one per bit set in `starts`. Keeping a few inline saves a cache miss in the lowest nodes.
-    pub(super) children: SmallVec<[Child<V>; CHILDREN_INLINE]>,
+    pub(super) children: SmallVec<Child<V>, CHILDREN_INLINE>,
 }
 
 /// The branches that a child covers. `width` is a power of two, and `start` is a multiple of it.
@@ -303,7 +303,7 @@ impl<V: Clone> Child<V> {
     fn deepen(&mut self, level: u32) {
         let count = Count::new(self.len());
         let bucket = std::mem::replace(self, Child::empty());
-        let mut node = Node { starts: 1, children: smallvec![bucket] };
+        let mut node = Node { starts: 1, children: SmallVec::inline([bucket]) };
         node.split_bucket(level, Span { index: 0, start: 0, width: BRANCHES });
         *self = Child::Node(count, Arc::new(node));
     }

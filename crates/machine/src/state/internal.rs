@@ -28,7 +28,7 @@ pub const FIRST_PASSWORD_SET: SettingId = SettingId::of("first-auth-placed");
 /// Adds deltas to the sending node's subscription counts.
 pub fn count_subscriptions(deltas: &[(SubscriptionKind, Bytes, i64)]) -> Request {
     const KINDS: [&[u8]; SubscriptionKind::ALL.len()] = [b"0", b"1", b"2"];
-    let numbers: SmallVec<[_; 1]> = deltas.iter().map(|(.., by)| format_integer(*by)).collect();
+    let numbers: SmallVec<_, 1> = deltas.iter().map(|(.., by)| format_integer(*by)).collect();
     let args = deltas.iter().zip(&numbers).flat_map(|((kind, name, _), by)| [KINDS[kind.index()], by, name]);
     Request::from_args(std::iter::once(COUNT).chain(args))
 }

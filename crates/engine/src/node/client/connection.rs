@@ -274,7 +274,7 @@ impl Connection {
     fn next_pipeline(self: &Arc<Self>, state: &mut State) -> (Pipeline, Vec<Request>) {
         let mut first = state.queue.pop_front().expect("a call is queued");
         let (mut shape, mut requests) = (first.shape, std::mem::take(&mut first.requests));
-        let mut calls = SmallVec::from_buf([first]);
+        let mut calls = SmallVec::inline([first]);
         let node = &self.node.inner.common;
         // A full disk and `CLIENT PAUSE` each stop only some commands.
         if !state.queue.is_empty() && !node.peers.disks.restricts() && !node.context.pause.holds(true) {
@@ -336,7 +336,7 @@ impl Connection {
 /// Calls that run together.
 struct Pipeline {
     /// Only the reads behind a write still have their requests.
-    calls: SmallVec<[Queued; 1]>,
+    calls: SmallVec<Queued, 1>,
     /// Declared last, because its end wakes the calls.
     turn: Turn,
 }

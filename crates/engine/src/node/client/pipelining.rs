@@ -34,7 +34,7 @@ pub(super) enum Kind {
 impl Kind {
     fn of(request: &Request, is_transaction: bool) -> Kind {
         use SessionCommand as Session;
-        let args: SmallVec<[&[u8]; 16]> = request.args().collect();
+        let args: SmallVec<&[u8], 16> = request.args().collect();
         let Ok(command) = quorate_commands::resolve(Args::new(&args)) else { return Kind::Alone };
         if !is_transaction && command.waits.is_possible() && command.waits.applies_to(Args::new(&args)) {
             return Kind::Exclusive;

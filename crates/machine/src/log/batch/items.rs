@@ -28,7 +28,7 @@ pub struct Watched {
 }
 
 /// The arguments of a request in a batch.
-pub type RequestArgs<'a> = SmallVec<[&'a [u8]; 8]>;
+pub type RequestArgs<'a> = SmallVec<&'a [u8], 8>;
 
 /// Collects requests into a batch.
 #[derive(Debug)]

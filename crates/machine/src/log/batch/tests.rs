@@ -41,7 +41,7 @@ fn a_timestamped_batch_reads_back() {
     assert_eq!((timestamp, origin, sequence), (TIMESTAMP, ORIGIN, 42));
     let items: Vec<_> = requests.map(Result::unwrap).collect();
     let request = |db, args: &[&'static [u8]]| {
-        BatchRequest::new(DbIndex::new(db).unwrap(), None, RequestArgs::from_slice(args))
+        BatchRequest::new(DbIndex::new(db).unwrap(), None, RequestArgs::from(args))
     };
     let expected = [
         BatchItem::Request(request(0, &[b"SET", b"key", b"value"]), None),
@@ -84,7 +84,7 @@ fn check_fixture<'a>(bytes: &'a [u8], expected: &[BatchItem<'a>]) {
 #[test]
 fn the_first_format_stays_readable() {
     let request = |db, user, args: &[&'static [u8]]| {
-        BatchRequest::new(DbIndex::new(db).unwrap(), user, RequestArgs::from_slice(args))
+        BatchRequest::new(DbIndex::new(db).unwrap(), user, RequestArgs::from(args))
     };
     let del = |db| request(db, None, &[b"DEL", b"k"]);
     let batch = fixture_bytes(include_str!("../../../fixtures/v1/batch.hex"));

@@ -59,8 +59,8 @@ pub trait Command: ToArgs {}
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Arguments {
-    bytes: SmallVec<[u8; 128]>,
-    ends: SmallVec<[usize; 8]>,
+    bytes: SmallVec<u8, 128>,
+    ends: SmallVec<usize, 8>,
     /// Why an argument could not be written.
     error: Option<serde_json::Error>,
 }
@@ -79,7 +79,7 @@ impl Arguments {
     }
 
     #[inline]
-    pub(super) fn slices(&self) -> SmallVec<[&[u8]; 8]> {
+    pub(super) fn slices(&self) -> SmallVec<&[u8], 8> {
         let mut start = 0;
         self.ends.iter().map(|end| &self.bytes[std::mem::replace(&mut start, *end)..*end]).collect()
     }
@@ -92,7 +92,7 @@ impl Arguments {
 
     #[inline]
     fn add(&mut self, bytes: &[u8]) {
-        self.bytes.extend_from_slice(bytes);
+        self.bytes.extend_from_slice_copy(bytes);
         self.ends.push(self.bytes.len());
     }
 
@@ -102,11 +102,11 @@ impl Arguments {
     }
 }
 
-struct Appender<'a>(&'a mut SmallVec<[u8; 128]>);
+struct Appender<'a>(&'a mut SmallVec<u8, 128>);
 
 impl std::io::Write for Appender<'_> {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.extend_from_slice(bytes);
+        self.0.extend_from_slice_copy(bytes);
         Ok(bytes.len())
     }
 
