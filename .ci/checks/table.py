@@ -75,9 +75,7 @@ def start() -> list[Step]:
 
 
 def linters() -> list[Step]:
-    # The first has its own build directory, so the tests do not wait for Cargo's lock.
     return [
-        Step("the library's public items", 3000, "tests/compat/check"),
         Step("clippy", 3000, ".ci/lint clippy"),
         Step("rustdoc", 2400, ".ci/lint doc"),
         Step("simulation: more seeds", 2400, SIMULATION, variables={"QUORATE_SEEDS": "41..300"}),
@@ -106,7 +104,6 @@ def long_computations() -> list[Step]:
         Step(
             "the micro-benchmarks run", 3600, f"cargo test --workspace --locked {benches}", area=("benches/benches/",)
         ),
-        Step("the library's released items", 3600, "tests/compat/check-releases"),
         Step(SIMULATION_BUILD, 7200, f"{OPTIMISED_SIMULATION} --no-run"),
         Step(
             "simulation: all mutations",

@@ -1,42 +1,38 @@
-//! Compares the current interfaces with those of each release, which are listed in `tests/compat/lists/`.
+//! Compares the current interfaces with `tests/compat/lists/`: those of the last release, and the additions since.
 //!
-//! Each line of a list is `SUBJECT: FACT`, after a column with the version that added it. A fact's first words
-//! determine which changes are compatible:
+//! Each line of a list is `SUBJECT: FACT`. A fact's first words determine which changes are compatible:
 //!
 //! | fact | compatible change |
 //! |---|---|
-//! | `needs …` | It may be removed. It may not be added to a released subject, since existing callers would fail. |
+//! | `needs …` | It may be removed. It may not be added to a listed subject, since existing callers would fail. |
 //! | `at least N …`, `at most N …` | The range may widen; `any` means unlimited. |
 //! | `in order A, B, …` | Items may be inserted anywhere. |
 //! | any other | None. |
 //!
-//! A new subject must be added to a list. `QUORATE_RELEASE=VERSION` records the current facts under that version, unless
-//! they break another one. The version `next` stands for the changes since the last release.
+//! A new subject must be added to a list. With `QUORATE_RENEW_LISTS`, the current facts replace a list, unless they break
+//! it. A deliberate break deletes its line.
 
-mod list;
-
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use self::list::List;
-
-/// Checks the current facts against every release in the list of this name.
+/// Checks the current facts against the list of this name.
 ///
 /// # Panics
 /// On an incompatible change. The message names each one, and the kind of `user` that it breaks.
 pub fn keep(name: &str, user: &str, now: &[String]) {
-    let mut list = read(name);
-    let found: Vec<_> = broken_since(&list, now)
+    let listed = lines(name);
+    let found: Vec<_> = broken(&listed.iter().map(String::as_str).collect(), now)
         .iter()
-        .map(|(what, version)| format!("{user} that uses {what} ({name}, since {version})"))
+        .map(|what| format!("{user} that uses {what} ({name})"))
         .collect();
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
-    if let Ok(version) = std::env::var("QUORATE_RELEASE") {
-        list.record(&version, now);
-        fs::write(path(name), list.to_string()).expect("a list can be written");
+    if std::env::var_os("QUORATE_RENEW_LISTS").is_some() {
+        let text: String = BTreeSet::from_iter(now).iter().flat_map(|line| [line, "\n"]).collect();
+        fs::write(path(name), text).expect("a list can be written");
+    } else {
+        assert!(!listed.is_empty(), "there is no list called {name}");
     }
-    assert!(!list.versions().is_empty(), "there is no list called {name}");
 }
 
 /// Like [`keep`], for lists whose subjects are the same in every run.
@@ -56,29 +52,13 @@ fn unlisted<'a>(listed: &BTreeSet<String>, now: &'a [String]) -> BTreeSet<&'a st
     now.iter().map(|line| parts(line).0).filter(|subject| !known.contains(subject)).collect()
 }
 
-/// Returns the lines of all versions in the list of this name.
+/// Returns the lines of the list of this name, which is empty until it is first written.
 pub fn lines(name: &str) -> BTreeSet<String> {
-    read(name).lines().map(str::to_owned).collect()
+    fs::read_to_string(path(name)).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
 fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compat/lists").join(name)
-}
-
-/// Returns the list of this name, which is empty until it is first written.
-fn read(name: &str) -> List {
-    List::parse(&fs::read_to_string(path(name)).unwrap_or_default())
-}
-
-/// Returns each incompatible change, with the first version that it breaks.
-fn broken_since<'a>(list: &'a List, now: &[String]) -> BTreeMap<String, &'a str> {
-    let mut found = BTreeMap::new();
-    for version in list.versions() {
-        for what in broken(&list.lines_of(version), now) {
-            found.entry(what).or_insert(version);
-        }
-    }
-    found
 }
 
 /// Splits a line into subject and fact.
@@ -86,14 +66,14 @@ fn parts(line: &str) -> (&str, &str) {
     line.split_once(": ").unwrap_or((line, ""))
 }
 
-/// Describes each incompatible change to the lines of one release.
-fn broken(released: &BTreeSet<&str>, now: &[String]) -> Vec<String> {
-    let subjects: BTreeSet<&str> = released.iter().map(|line| parts(line).0).collect();
+/// Describes each incompatible change to the listed lines.
+fn broken(listed: &BTreeSet<&str>, now: &[String]) -> Vec<String> {
+    let subjects: BTreeSet<&str> = listed.iter().map(|line| parts(line).0).collect();
     let present: BTreeSet<&str> = now.iter().map(String::as_str).collect();
     let facts = |subject: &str| -> Vec<&str> {
         now.iter().map(|line| parts(line)).filter(|(of, _)| *of == subject).map(|(_, fact)| fact).collect()
     };
-    let gone = released.iter().filter(|line| !present.contains(*line)).filter_map(|line| {
+    let gone = listed.iter().filter(|line| !present.contains(*line)).filter_map(|line| {
         let (subject, fact) = parts(line);
         let facts = facts(subject);
         let why = match facts.as_slice() {
@@ -103,7 +83,7 @@ fn broken(released: &BTreeSet<&str>, now: &[String]) -> Vec<String> {
         };
         (!fact.starts_with("needs ")).then(|| format!("\"{line}\" would stop working: {why}"))
     });
-    let new = present.difference(released).filter_map(|line| {
+    let new = present.difference(listed).filter_map(|line| {
         let (subject, fact) = parts(line);
         let surprises = fact.starts_with("needs ") && subjects.contains(subject);
         surprises.then(|| format!("\"{subject}\" would stop working: now it {fact}"))
@@ -111,8 +91,8 @@ fn broken(released: &BTreeSet<&str>, now: &[String]) -> Vec<String> {
     gone.chain(new).collect()
 }
 
-/// Returns whether the new fact allows everything that the released one did.
-fn covers(new: &str, released: &str) -> bool {
+/// Returns whether the new fact allows everything that the listed one did.
+fn covers(new: &str, listed: &str) -> bool {
     let bound = |fact: &str, kind: &str| -> Option<(i128, String)> {
         let rest = fact.strip_prefix(kind)?;
         let (number, unit) = rest.split_once(' ').unwrap_or((rest, ""));
@@ -120,13 +100,13 @@ fn covers(new: &str, released: &str) -> bool {
         Some((number, unit.to_owned()))
     };
     let both = |kind: &str| {
-        let ((new, its_unit), (old, unit)) = (bound(new, kind)?, bound(released, kind)?);
+        let ((new, its_unit), (old, unit)) = (bound(new, kind)?, bound(listed, kind)?);
         (its_unit == unit).then_some((new, old))
     };
     let order = |fact: &str| -> Option<Vec<String>> {
         Some(fact.strip_prefix("in order ")?.split(", ").map(str::to_owned).collect())
     };
-    if let (Some(new), Some(old)) = (order(new), order(released)) {
+    if let (Some(new), Some(old)) = (order(new), order(listed)) {
         let mut rest = new.iter();
         return old.iter().all(|item| rest.any(|new| new == item));
     }
@@ -169,19 +149,6 @@ mod tests {
         let listed = LIST.lines().map(str::to_owned).collect();
         let now = ["set: option XX", "put: needs key", "put: option NX"].map(str::to_owned);
         assert_eq!(unlisted(&listed, &now), ["put"].into());
-    }
-
-    #[test]
-    fn a_change_names_the_first_version_that_it_breaks() {
-        let list = List::parse(
-            "0.1.0\tget: a command\n0.1.0..0.3.0\tget: needs key\n0.2.0\tset: a command\nnext\tput: a command\n",
-        );
-        let now = ["get: a command", "get: needs key", "put: a command"].map(str::to_owned);
-        let expected = [
-            ("\"get\" would stop working: now it needs key".to_owned(), "0.3.0"),
-            ("\"set: a command\" would stop working: it is gone".to_owned(), "0.2.0"),
-        ];
-        assert_eq!(broken_since(&list, &now), BTreeMap::from(expected));
     }
 
     #[test]

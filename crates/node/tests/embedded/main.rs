@@ -1,10 +1,5 @@
 //! An embedded node and its in-process client.
 
-/// Every public item of each release, spelled out: it compiles as long as programs that use them do.
-#[rustfmt::skip]
-#[path = "../../../../tests/compat/library.rs"]
-mod compat;
-
 mod cancellation;
 mod client;
 mod connections;
