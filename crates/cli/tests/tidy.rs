@@ -60,7 +60,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "recovery",
             "resp",
             "server",
-            "service",
             "settings",
             "storage",
             "tls",
@@ -329,7 +328,7 @@ fn engine_layers_use_only_lower_layers() {
     for file in files(source, ".rs") {
         let Some((layer, rest)) = file[source.len()..].split_once('/') else {
             // The fuzz targets use every layer, and are not shipped.
-            if !["/lib.rs", "/compat.rs", "/fuzzing.rs"].iter().any(|name| file.ends_with(name)) {
+            if !["/lib.rs", "/fuzzing.rs"].iter().any(|name| file.ends_with(name)) {
                 found.push(format!("{file} is in no layer"));
             }
             continue;

@@ -1,13 +1,11 @@
 //! A node: sessions, batching, replication and membership around the state machine.
 //!
 //! The server, the tools and the simulator use this crate. It has no API guarantee: applications use the library
-//! `quorate`, which wraps [`Node`] and re-exports the released types. `tests/compat/` fails to compile if one of those
-//! changes; give the library its own copy then.
+//! `quorate`, which wraps [`Node`]. The types that it re-exports are part of its API.
 
 mod apply;
 mod clients;
 mod cluster;
-pub mod compat;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod host;

@@ -34,6 +34,3 @@ pub use {
     quorate_recovery::backup::{BackupError, Contents, Counts, verify},
     quorate_recovery::{RecoverError, Recovered, Recovery, Restore, Restored},
 };
-
-#[doc(hidden)]
-pub use quorate_recovery::{Lineage, RestoreReport, RestoreSource, Stage};

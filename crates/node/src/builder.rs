@@ -9,13 +9,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::compat::node_config;
+use quorate_engine::NodeConfig;
 use quorate_settings::{self as table, EngineSettings, OutOfBounds, Row, description, with_engine_settings};
 use quorate_tls::{Files, Peers, PeersOptions};
 
-use crate::{
-    Components, Error, Extensions, LogEngineKind, Membership, Node, NodeInternals, NodeOptions, ReadMode,
-};
+use crate::options::node_config;
+use crate::{Components, Error, LogEngineKind, Membership, Node, NodeOptions, ReadMode};
 
 /// Configures and starts a [`Node`]. The methods are named after the server's settings, and have the same defaults
 /// and bounds.
@@ -104,6 +103,16 @@ impl NodeBuilder {
     /// Those of [`Node::start`]. An invalid setting is reported as [`Error::System`] with the kind `InvalidInput`,
     /// before the data directory is touched.
     pub async fn start(self, components: Components) -> Result<Node, Error> {
+        let reloads_tls = self.peer_tls.is_some();
+        let node = quorate_engine::Node::start(self.into_config(components)?).await?;
+        if reloads_tls {
+            node.watch_peer_certificates();
+        }
+        Ok(Node::new(node))
+    }
+
+    /// Checks the settings, and loads the files of peer TLS.
+    pub(crate) fn into_config(self, components: Components) -> Result<NodeConfig, Error> {
         self.check_options().and_then(|()| self.check_settings()).map_err(invalid)?;
         let NodeOptions { election, heartbeat, .. } = self.options;
         if election < heartbeat.saturating_mul(3) {
@@ -118,16 +127,12 @@ impl NodeBuilder {
                 "peers: this node (node {number}) is not in the list; give every node the same complete list"
             )));
         }
-        let mut config = node_config(self.options, components, Extensions::default());
+        let mut config = node_config(self.options, components);
         (config.settings, config.grows) = (self.settings, self.grows);
-        if let Some(files) = &self.peer_tls {
-            config.tls = Some(load_peer_tls(files.clone())?);
+        if let Some(files) = self.peer_tls {
+            config.tls = Some(load_peer_tls(files)?);
         }
-        let node = quorate_engine::Node::start(config).await?;
-        if self.peer_tls.is_some() {
-            node.watch_peer_certificates();
-        }
-        Ok(Node::new(NodeInternals(node)))
+        Ok(config)
     }
 }
 

@@ -17,8 +17,6 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::NodeInternals;
-
 /// The buffer of each direction, in place of a socket's.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// How long the application may take, after its node has stopped, to read the replies that do not fit into the buffer.
@@ -121,7 +119,7 @@ impl Streams {
     }
 
     /// Lets all connections finish the requests that they have received, and then stops their node.
-    pub(crate) async fn stop_with(&self, node: &NodeInternals) {
+    pub(crate) async fn stop_with(&self, node: &Node) {
         self.drain.cancel();
         let runtime = self.runtime.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(runtime) =
@@ -130,14 +128,14 @@ impl Streams {
             let (node, tasks) = (node.clone(), self.tasks.clone());
             // A task completes even if this future is dropped. It is cancelled if the node ends first.
             let stopping = runtime.spawn(async move {
-                node.0.finish_streams(&tasks).await;
-                node.stop().await;
+                node.finish_streams(&tasks).await;
+                stop(&node).await;
             });
             if stopping.await.is_ok() {
                 return;
             }
         }
-        node.stop().await;
+        stop(node).await;
     }
 
     fn runtime(&self, node: &Node) -> io::Result<Handle> {
@@ -173,6 +171,11 @@ impl Streams {
         sender.send(runtime).expect("the thread waits for its runtime");
         Ok(handle)
     }
+}
+
+/// Completes on the node's runtime, even if the future is dropped.
+async fn stop(node: &Node) {
+    node.run_detached(|node| async move { node.stop().await }).await;
 }
 
 async fn serve(node: Node, stream: DuplexStream, drain: CancellationToken) {

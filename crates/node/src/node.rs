@@ -1,4 +1,7 @@
 //! The library's handle of a node.
+//!
+//! The application's runtime may have a paused clock, or stop polling a future. So the methods read the node's own clock, and
+//! run their work on its runtime.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,8 +12,8 @@ use tokio::sync::watch;
 use crate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal};
 use crate::backup::{BackupFile, BackupStream};
 use crate::connection::{Connection, Streams};
-use crate::internals::forward;
-use crate::{Client, Components, Error, NodeId, NodeInternals, NodeOptions, NotReady, Phase};
+use crate::options::node_config;
+use crate::{Client, Components, Error, NodeId, NodeOptions, NotReady, Phase};
 
 /// A handle to a running cluster member. Clones are cheap and refer to the same node.
 ///
@@ -33,7 +36,10 @@ use crate::{Client, Components, Error, NodeId, NodeInternals, NodeOptions, NotRe
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
-pub struct Node(pub(crate) NodeInternals, pub(crate) Arc<Frontends>);
+pub struct Node {
+    pub(crate) engine: quorate_engine::Node,
+    pub(crate) frontends: Arc<Frontends>,
+}
 
 /// What the library runs around the engine's node.
 #[derive(Default)]
@@ -55,8 +61,8 @@ impl fmt::Debug for Node {
 }
 
 impl Node {
-    pub(crate) fn new(internals: NodeInternals) -> Node {
-        Node(internals, Arc::default())
+    pub(crate) fn new(engine: quorate_engine::Node) -> Node {
+        Node { engine, frontends: Arc::default() }
     }
 
     /// Starts a node and returns once its peer port is bound. The node then forms or joins its cluster in the
@@ -65,7 +71,7 @@ impl Node {
     /// # Errors
     /// The peer port cannot be bound, or the data directory cannot be opened.
     pub async fn start(options: NodeOptions, components: Components) -> Result<Node, Error> {
-        NodeInternals::start(options, components).await.map(Node::new)
+        quorate_engine::Node::start(node_config(options, components)).await.map(Node::new)
     }
 
     /// Waits until the node serves clients. A member that finds no quorum stops waiting after `hold-max`, and this call
@@ -74,11 +80,11 @@ impl Node {
     /// # Errors
     /// The node failed, or was stopped. A stop is reported as [`Error::System`] with the kind `Interrupted`.
     pub async fn serving(&self) -> Result<(), Error> {
-        let serving = self.0.serving().await;
+        let serving = self.engine.serving().await;
         // A server stops its failed node, whose phase then no longer has the cause.
         #[cfg(feature = "server")]
         if let Some(server) =
-            self.1.server.as_ref().filter(|_| matches!(*self.phase().borrow(), Phase::Stopped))
+            self.frontends.server.as_ref().filter(|_| matches!(*self.phase().borrow(), Phase::Stopped))
         {
             server.stopped().await.map_err(crate::ServeError::into_node_error)?;
         }
@@ -87,91 +93,121 @@ impl Node {
 
     /// Opens an in-memory connection, for a Redis client library. If the node has stopped, it is already closed.
     pub fn connect(&self) -> Connection {
-        self.1.streams.open(&self.0.0)
+        self.frontends.streams.open(&self.engine)
     }
 
-    forward! {
-        /// Returns an in-process client of this node.
-        fn client(&self) -> Client;
-
-        /// Returns this node's ID, or `None` until it has formed or joined a cluster.
-        fn id(&self) -> Option<NodeId>;
-
-        /// Returns the address of the peer port, with the port number that was actually bound.
-        fn peer_addr(&self) -> SocketAddr;
-
-        /// Returns a receiver for the node's current [`Phase`] and its changes.
-        fn phase(&self) -> watch::Receiver<Phase>;
-
-        /// Whether this node can serve reads and writes now. `/readyz` reports this result.
-        ///
-        /// The readiness timeout is the smaller of `staleness_max` and `limits.hold`, but at least two seconds and four
-        /// election timeouts: five seconds by default. A node that stays ready serves a request within three such timeouts.
-        ///
-        /// # Errors
-        /// The reason why it cannot.
-        fn readiness(&self) -> Result<(), NotReady>;
-
-        /// Returns this node's status report.
-        fn report(&self) -> NodeReport;
-
-        /// Returns the index of the last applied entry. Much cheaper than [`Node::report`].
-        fn applied(&self) -> u64;
-
-        /// Opens a backup's file. It stays readable while it is open.
-        ///
-        /// # Errors
-        /// The backup does not exist, or no longer does.
-        fn open_backup(&self, id: &str) -> Result<BackupFile, Refusal>;
-
-        /// Returns the setting `acknowledge`, whether this node is in doubt, and the cluster's latest loss report.
-        fn durability(&self) -> Durability;
-
-        /// Lets a majority of voters elect a leader although all of them are in doubt. Acknowledged writes that only an
-        /// absent voter has are then lost. The decision lasts until this node stops or is no longer in doubt.
-        ///
-        /// Returns `false`, and does nothing, unless this node is in doubt and has no leader.
-        fn accept_loss(&self) -> bool;
-
-        /// Returns whether the node is draining for a graceful shutdown.
-        fn draining(&self) -> bool;
+    /// Returns an in-process client of this node.
+    pub fn client(&self) -> Client {
+        self.engine.on_own_clock(|| self.engine.client())
     }
 
-    forward! {
-        /// Returns the cluster status as seen by this node.
-        async fn status(&self) -> ClusterStatus;
+    /// Returns this node's ID, or `None` until it has formed or joined a cluster.
+    pub fn id(&self) -> Option<NodeId> {
+        self.engine.on_own_clock(|| self.engine.id())
+    }
 
-        /// Executes an admin request, forwarding it to the leader or the target node if necessary. If the future is dropped,
-        /// the change may or may not take effect.
-        ///
-        /// # Errors
-        /// See [`Refusal`].
-        async fn admin(&self, call: Call) -> Result<Done, Refusal>;
+    /// Returns the address of the peer port, with the port number that was actually bound.
+    pub fn peer_addr(&self) -> SocketAddr {
+        self.engine.on_own_clock(|| self.engine.peer_addr())
+    }
 
-        /// Like [`admin`](Node::admin), but runs to completion even if the returned future is dropped.
-        ///
-        /// # Errors
-        /// See [`Refusal`].
-        async fn admin_detached(&self, call: Call) -> Result<Done, Refusal>;
+    /// Returns a receiver for the node's current [`Phase`] and its changes.
+    pub fn phase(&self) -> watch::Receiver<Phase> {
+        self.engine.on_own_clock(|| self.engine.phase())
+    }
 
-        /// Takes a snapshot of this node that includes every write acknowledged by any node before the call.
-        /// [`Node::open_backup`] can open its file until two newer snapshots exist. If the future is dropped, the snapshot
-        /// may still be written.
-        ///
-        /// # Errors
-        /// There is no leader, the node is not running, or the snapshot does not fit: then use [`Node::stream_backup`].
-        async fn backup(&self) -> Result<Backup, Refusal>;
+    /// Whether this node can serve reads and writes now. `/readyz` reports this result.
+    ///
+    /// The readiness timeout is the smaller of `staleness_max` and `limits.hold`, but at least two seconds and four
+    /// election timeouts: five seconds by default. A node that stays ready serves a request within three such timeouts.
+    ///
+    /// # Errors
+    /// The reason why it cannot.
+    pub fn readiness(&self) -> Result<(), NotReady> {
+        self.engine.on_own_clock(|| self.engine.readiness())
+    }
 
-        /// Like [`Node::backup`], but needs no disk space. The length is not known in advance, and the stream cannot be
-        /// resumed. A node streams one backup at a time.
-        ///
-        /// # Errors
-        /// There is no leader, another backup is being streamed, or the node is not running.
-        async fn stream_backup(&self) -> Result<BackupStream, Refusal>;
+    /// Returns this node's status report.
+    pub fn report(&self) -> NodeReport {
+        self.engine.on_own_clock(|| self.engine.report())
+    }
 
-        /// Begins a graceful shutdown: transfers leadership, and refuses new connections even if no other node could
-        /// take over. It completes even if the future is dropped.
-        async fn drain(&self);
+    /// Returns the index of the last applied entry. Much cheaper than [`Node::report`].
+    pub fn applied(&self) -> u64 {
+        self.engine.on_own_clock(|| self.engine.applied())
+    }
+
+    /// Opens a backup's file. It stays readable while it is open.
+    ///
+    /// # Errors
+    /// The backup does not exist, or no longer does.
+    pub fn open_backup(&self, id: &str) -> Result<BackupFile, Refusal> {
+        self.engine.on_own_clock(|| self.engine.open_backup(id))
+    }
+
+    /// Returns the setting `acknowledge`, whether this node is in doubt, and the cluster's latest loss report.
+    pub fn durability(&self) -> Durability {
+        self.engine.on_own_clock(|| self.engine.durability())
+    }
+
+    /// Lets a majority of voters elect a leader although all of them are in doubt. Acknowledged writes that only an
+    /// absent voter has are then lost. The decision lasts until this node stops or is no longer in doubt.
+    ///
+    /// Returns `false`, and does nothing, unless this node is in doubt and has no leader.
+    pub fn accept_loss(&self) -> bool {
+        self.engine.on_own_clock(|| self.engine.accept_loss())
+    }
+
+    /// Returns whether the node is draining for a graceful shutdown.
+    pub fn draining(&self) -> bool {
+        self.engine.on_own_clock(|| self.engine.draining())
+    }
+
+    /// Returns the cluster status as seen by this node.
+    pub async fn status(&self) -> ClusterStatus {
+        self.engine.run_attached(|node| async move { node.status().await }).await
+    }
+
+    /// Executes an admin request, forwarding it to the leader or the target node if necessary. If the future is dropped,
+    /// the change may or may not take effect.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub async fn admin(&self, call: Call) -> Result<Done, Refusal> {
+        self.engine.run_attached(|node| async move { node.admin(call).await }).await
+    }
+
+    /// Like [`admin`](Node::admin), but runs to completion even if the returned future is dropped.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub async fn admin_detached(&self, call: Call) -> Result<Done, Refusal> {
+        self.engine.admin_detached(call).await
+    }
+
+    /// Takes a snapshot of this node that includes every write acknowledged by any node before the call.
+    /// [`Node::open_backup`] can open its file until two newer snapshots exist. If the future is dropped, the snapshot
+    /// may still be written.
+    ///
+    /// # Errors
+    /// There is no leader, the node is not running, or the snapshot does not fit: then use [`Node::stream_backup`].
+    pub async fn backup(&self) -> Result<Backup, Refusal> {
+        self.engine.run_attached(|node| async move { node.backup().await }).await
+    }
+
+    /// Like [`Node::backup`], but needs no disk space. The length is not known in advance, and the stream cannot be
+    /// resumed. A node streams one backup at a time.
+    ///
+    /// # Errors
+    /// There is no leader, another backup is being streamed, or the node is not running.
+    pub async fn stream_backup(&self) -> Result<BackupStream, Refusal> {
+        self.engine.run_attached(|node| async move { node.stream_backup().await }).await
+    }
+
+    /// Begins a graceful shutdown: transfers leadership, and refuses new connections even if no other node could
+    /// take over. It completes even if the future is dropped.
+    pub async fn drain(&self) {
+        self.engine.run_detached(|node| async move { node.drain().await }).await;
     }
 
     /// Waits until all nodes in this node's `peers` have joined and caught up, and makes them voters.
@@ -183,7 +219,7 @@ impl Node {
     /// # Errors
     /// The number of voters would be even, or the cluster has no quorum.
     pub async fn promote_peers(&self) -> Result<Done, Refusal> {
-        self.0.0.run_attached(|node| async move { node.promote_peers().await }).await
+        self.engine.run_attached(|node| async move { node.promote_peers().await }).await
     }
 
     /// Shuts the node down gracefully: transfers leadership, waits up to [`NodeOptions::drain_max`] for open
@@ -194,10 +230,10 @@ impl Node {
     /// stay held for their TTL.
     pub async fn stop(&self) {
         #[cfg(feature = "server")]
-        if let Some(server) = &self.1.server {
+        if let Some(server) = &self.frontends.server {
             // `Server::stopped` reports a failure.
             return drop(server.stop().await);
         }
-        self.1.streams.stop_with(&self.0).await;
+        self.frontends.streams.stop_with(&self.engine).await;
     }
 }

@@ -10,7 +10,7 @@ use scopeguard::ScopeGuard;
 use crate::{Components, Error, Membership, Node, NodeBuilder, Phase};
 
 /// The system chooses a free port at each start.
-const PEER_BIND: &str = "127.0.0.1:0";
+const PEER_BIND: &str = "127.engine.1:0";
 /// The log allocates two segments in advance.
 pub(crate) const SEGMENT_BYTES: u64 = 4 << 20;
 
@@ -34,7 +34,7 @@ impl Node {
             .segment_bytes(SEGMENT_BYTES)
             .growing();
         let node = scopeguard::guard(builder.start(Components::real()).await?, |node| {
-            drop(node.0.0.run_detached(|node| async move { node.stop().await }));
+            drop(node.engine.run_detached(|node| async move { node.stop().await }));
         });
         let serves_alone = node.serves_alone().await;
         let node = ScopeGuard::into_inner(node);
@@ -57,7 +57,7 @@ impl Node {
 
     /// Waits until the node serves, or until it is known to need other nodes.
     async fn serves_alone(&self) -> Result<bool, Error> {
-        let is_rejoining = || self.0.0.stage() == Stage::Rejoining;
+        let is_rejoining = || self.engine.stage() == Stage::Rejoining;
         // The sender lives as long as the node.
         let _ = self.phase().wait_for(|phase| !matches!(phase, Phase::Starting(_)) || is_rejoining()).await;
         if is_rejoining() {

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::connection::Streams;
 use crate::node::Frontends;
-use crate::{Error, Node, NodeInternals};
+use crate::{Error, Node};
 
 /// Starts a node with everything that `quorate serve` runs around it: the Redis and Sentinel ports, the admin API with
 /// metrics, the doctor and the console, and continuous backup. Requires the feature `server`.
@@ -194,7 +194,7 @@ fn run(settings: &str, control: Control, announce: mpsc::Sender<Server>) -> Resu
         started.get_or_init(|| node.clone());
         let streams = Streams::new(threads, drain, streams, has_listener);
         let frontends = Frontends { streams, server: Some(control.clone()) };
-        let node = Node(NodeInternals(node), Arc::new(frontends));
+        let node = Node { engine: node, frontends: Arc::new(frontends) };
         // A dropped call has already requested the shutdown.
         let _ = announce.try_send(Server { node, addresses, control: control.clone() });
     };

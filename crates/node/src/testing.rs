@@ -115,7 +115,7 @@ impl Cluster {
             other => Some(other),
         };
         let leader = self.until("another node leads", other).await;
-        leader.0.0.run_detached(|node| async move { node.kill().await }).await;
+        leader.engine.run_detached(|node| async move { node.kill().await }).await;
         self.leader().await;
         leader
     }
@@ -129,7 +129,7 @@ impl Cluster {
         let directory = std::env::temp_dir().join(name);
         std::fs::create_dir(&directory).map_err(failed)?;
         let mut cluster = Cluster { nodes: Vec::new(), clock: Clock::default(), directory };
-        let sockets: io::Result<Vec<_>> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
+        let sockets: io::Result<Vec<_>> = (0..count).map(|_| TcpListener::bind("127.engine.1:0")).collect();
         let sockets = sockets.map_err(failed)?;
         let address = |(number, socket): (u32, &TcpListener)| Ok((number, socket.local_addr()?.to_string()));
         let peers: BTreeMap<u32, String> =
@@ -138,9 +138,11 @@ impl Cluster {
         for ((&number, address), socket) in peers.iter().zip(sockets) {
             let membership = Membership::Static { number, peers: peers.clone() };
             let builder = NodeBuilder::new(cluster.directory.join(number.to_string()), membership, address);
-            let components = Components { clock: Box::new(cluster.clock.clone()), ..Components::real() };
+            let mut config =
+                builder.secret(secret).segment_bytes(SEGMENT_BYTES).into_config(Components::real())?;
+            config.clock = Arc::new(cluster.clock.clone());
             drop(socket);
-            cluster.nodes.push(builder.secret(secret).segment_bytes(SEGMENT_BYTES).start(components).await?);
+            cluster.nodes.push(Node::new(quorate_engine::Node::start(config).await?));
         }
         for node in &cluster.nodes {
             node.serving().await?;
@@ -162,7 +164,7 @@ impl Cluster {
     }
 
     async fn log_time(&self, node: &Node) -> i64 {
-        node.0.0.run_attached(|node| async move { node.log_time().await }).await
+        node.engine.run_attached(|node| async move { node.log_time().await }).await
     }
 
     /// Waits on the nodes' runtime, because the test's may be paused.
@@ -173,7 +175,7 @@ impl Cluster {
                 return found;
             }
             assert!(Instant::now() < deadline, "timed out after {WAIT_TIMEOUT:?} before {what}");
-            self.node().0.0.run_attached(|_| async { tokio::time::sleep(POLL_INTERVAL).await }).await;
+            self.node().engine.run_attached(|_| async { tokio::time::sleep(POLL_INTERVAL).await }).await;
         }
     }
 }
@@ -183,7 +185,7 @@ impl Drop for Cluster {
         let (stopping, stopped) = mpsc::channel::<()>();
         for node in &self.nodes {
             let stopping = stopping.clone();
-            drop(node.0.0.run_detached(|node| async move {
+            drop(node.engine.run_detached(|node| async move {
                 node.kill().await;
                 drop(stopping);
             }));

@@ -1,9 +1,8 @@
-//! A stopped node frees everything, and leaves its process unchanged. This test has a process of its own, because it
+//! A stopped node frees its threads and descriptors, and leaves its process unchanged. This test has a process of its own, because it
 //! counts threads and descriptors.
 
 use std::fs;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate::{Components, Connection, Membership, Node, NodeBuilder};
@@ -56,14 +55,7 @@ async fn stalled_connection(node: &Node) -> Connection {
     connection
 }
 
-/// Makes the node's state, which has the data, keep a clone of `marker`.
-fn mark_state(node: &Node, marker: &Arc<()>) {
-    let marker = marker.clone();
-    node.observe_batches(move |_, _, _| drop(marker.clone()));
-}
-
-async fn use_and_stop(node: Node, marker: &Arc<()>, kept: &mut Vec<Connection>) -> i64 {
-    mark_state(&node, marker);
+async fn use_and_stop(node: Node, kept: &mut Vec<Connection>) -> i64 {
     node.serving().await.unwrap();
     let client = node.client();
     let starts = client.incr("starts", 1).await.unwrap();
@@ -80,9 +72,9 @@ async fn use_and_stop(node: Node, marker: &Arc<()>, kept: &mut Vec<Connection>) 
 }
 
 #[tokio::test]
-async fn a_hundred_starts_and_stops_leave_no_thread_descriptor_or_data() {
-    let (dir, marker) = (TempDir::new().unwrap(), Arc::new(()));
-    let before = (threads(), descriptors(), 1);
+async fn a_hundred_starts_and_stops_leave_no_thread_or_descriptor() {
+    let dir = TempDir::new().unwrap();
+    let before = (threads(), descriptors());
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum.map(|max| max.min(8192) - 1), ..limit })
         .unwrap();
@@ -97,7 +89,7 @@ async fn a_hundred_starts_and_stops_leave_no_thread_descriptor_or_data() {
                 "server" => serve(dir.path()).await,
                 name => Node::open(dir.path().join(name)).await.unwrap(),
             };
-            assert_eq!(use_and_stop(node, &marker, &mut kept).await, start);
+            assert_eq!(use_and_stop(node, &mut kept).await, start);
         }
         kept
     };
@@ -113,13 +105,12 @@ async fn a_hundred_starts_and_stops_leave_no_thread_descriptor_or_data() {
         let builder = NodeBuilder::new(dir.path().join(number.to_string()), membership, address);
         nodes.push(builder.segment_bytes(1 << 20).start(Components::real()).await.unwrap());
     }
-    use_and_stop(nodes.remove(0), &marker, &mut kept).await;
-    use_and_stop(nodes.remove(0), &marker, &mut kept).await;
-    mark_state(&nodes[0], &marker);
+    use_and_stop(nodes.remove(0), &mut kept).await;
+    use_and_stop(nodes.remove(0), &mut kept).await;
     nodes.remove(0).stop().await;
 
     let deadline = Instant::now() + TIMEOUT;
-    let now = || (threads(), descriptors(), Arc::strong_count(&marker));
+    let now = || (threads(), descriptors());
     while now() != before && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -78,7 +78,7 @@ impl Applier {
     }
 
     fn apply_entry(&self, Committed { id, payload }: Committed) -> Result<(), ApplyError> {
-        if let Some(observe) = self.shared.entry_observer.get() {
+        if let Some(observe) = &self.shared.entry_observer {
             let voters = match &payload {
                 Payload::Members(members) => Some(members.voter_ids().iter().map(|voter| voter.0).collect()),
                 Payload::Blank | Payload::Data(_) => None,

@@ -328,7 +328,7 @@ impl Frontend for ClientFrontend<'_> {
 
     fn drive(&mut self, batch: &mut Batch<'_>) -> Result<(), DecodeError> {
         let (node, BatchId { index, origin, sequence, seed }) = (self.node, batch.id());
-        if let Some(observe) = node.shared.batch_observer.get() {
+        if let Some(observe) = &node.shared.batch_observer {
             observe(index, (origin.node.0, origin.incarnation), sequence);
         }
         if origin == node.batcher.origin() {

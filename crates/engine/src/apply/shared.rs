@@ -6,8 +6,8 @@
 //! ([`crate::apply::long_commands`]).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -101,8 +101,8 @@ pub(crate) struct SharedState {
     behind_read_since: Mutex<Option<Instant>>,
     /// The Lua state of the apply task, which changes threads after each long command.
     interpreter: Mutex<Interpreter>,
-    pub(crate) batch_observer: OnceLock<BatchObserver>,
-    pub(crate) entry_observer: OnceLock<EntryObserver>,
+    pub(crate) batch_observer: Option<BatchObserver>,
+    pub(crate) entry_observer: Option<EntryObserver>,
 }
 
 /// What the applied log says of a node id.
@@ -117,7 +117,15 @@ pub(crate) enum Standing {
 
 impl SharedState {
     pub(crate) fn new() -> Arc<SharedState> {
-        Arc::new(SharedState { next_due: AtomicI64::new(NEVER_DUE.0), ..SharedState::default() })
+        SharedState::observed(None, None)
+    }
+
+    pub(crate) fn observed(
+        batch_observer: Option<BatchObserver>,
+        entry_observer: Option<EntryObserver>,
+    ) -> Arc<SharedState> {
+        let next_due = AtomicI64::new(NEVER_DUE.0);
+        Arc::new(SharedState { next_due, batch_observer, entry_observer, ..SharedState::default() })
     }
 
     /// Reads the state, blocking while an entry is applied. For connection tasks. Keep it short, because apply waits.

@@ -10,8 +10,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -244,6 +244,11 @@ impl Node {
     /// For tests: stops the node immediately, like a crash, except that its files are closed.
     pub async fn kill(&self) {
         self.inner.supervisor.shut_down().await;
+    }
+
+    /// For tests: returns a reference that has an owner until this node's copy of the data is freed.
+    pub fn data_liveness(&self) -> Weak<impl Send + Sync + use<>> {
+        Arc::downgrade(&self.inner.common.shared)
     }
 
     /// Quarantines the data of a node that was removed and has been stopped, so that its next start joins the cluster as

@@ -138,14 +138,7 @@ impl NodeConfig {
 
     /// Returns the node's replicated state, which is empty.
     pub(crate) fn shared_state(&self) -> Arc<SharedState> {
-        let shared = SharedState::new();
-        if let Some(observer) = &self.batch_observer {
-            shared.batch_observer.get_or_init(|| observer.clone());
-        }
-        if let Some(observer) = &self.entry_observer {
-            shared.entry_observer.get_or_init(|| observer.clone());
-        }
-        shared
+        SharedState::observed(self.batch_observer.clone(), self.entry_observer.clone())
     }
 
     /// Returns the state that the node's sessions share.
@@ -254,7 +247,7 @@ impl std::fmt::Debug for NodeOptions {
 
 impl NodeOptions {
     /// Replaces an advertised address that no peer could connect to with this node's entry in `peers`.
-    pub(crate) fn with_connectable_address(mut self) -> NodeOptions {
+    pub fn with_connectable_address(mut self) -> NodeOptions {
         if addresses::advertised(&self.announce.peer).is_empty() {
             match &self.membership {
                 Membership::Static { number, peers } => {

@@ -8,8 +8,8 @@ mod outages;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -39,8 +39,6 @@ const LEARNER_CHECKS_REPEAT: u32 = 3600;
 
 /// What a node says of itself.
 pub(crate) struct Status {
-    /// Reads the allocated bytes of an application's allocator, for `INFO memory`.
-    allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
     /// The last leader that was reported to a client, or 0.
     last_leader: AtomicU64,
     /// When the node was last found unready, or halfway to that.
@@ -62,7 +60,6 @@ impl Status {
         replication: &ReplicationCell,
     ) -> Status {
         Status {
-            allocated_bytes: OnceLock::new(),
             last_leader: AtomicU64::new(0),
             last_delay: Mutex::new(Instant::now()),
             config: common.config.clone(),
@@ -78,11 +75,6 @@ impl Status {
     /// Logs each change of readiness and of its cause. Also warns of learners that are listed in `peers`.
     pub(crate) fn start_log(self: &Arc<Self>, tasks: &Tasks) {
         tasks.spawn_tracked(log_changes(self.clone(), self.listed_peers(), tasks.stop_signal()));
-    }
-
-    /// Makes `INFO memory` report an application's allocator. Only the first call has an effect.
-    pub(crate) fn measure_allocations_with(&self, measure: impl Fn() -> Option<u64> + Send + Sync + 'static) {
-        self.allocated_bytes.get_or_init(|| Box::new(measure));
     }
 
     /// The node's readiness, apart from draining.

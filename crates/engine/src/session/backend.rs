@@ -434,8 +434,6 @@ pub struct NodeFacts {
     pub uptime: Duration,
     /// The configuration file, or nothing.
     pub config_file: String,
-    /// Bytes allocated, if the application that embeds the node reports them.
-    pub allocated_bytes: Option<u64>,
     /// Expired keys removed since the start.
     pub expired_keys: u64,
     /// Keys evicted since the start.

@@ -119,8 +119,7 @@ impl<B: Backend> Session<B> {
         let used = base + data;
         let peak = self.backend.context().peak_bytes(used);
         let sample = self.backend.context().memory.recent_sample();
-        let allocated =
-            self.backend.facts().allocated_bytes.or(sample.allocator.map(|stats| stats.allocated_bytes));
+        let allocated = sample.allocator.map(|stats| stats.allocated_bytes);
         let fields = [
             ("peak.allocated", peak),
             ("total.allocated", allocated.unwrap_or(used)),

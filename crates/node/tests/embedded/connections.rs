@@ -10,7 +10,7 @@ use redis::AsyncTypedCommands;
 use redis::aio::PubSub;
 use tokio::io::AsyncWriteExt;
 
-use crate::site::{Site, completes, connect, exchange, read_to_end, run, until, until_subscribers};
+use crate::site::{Site, completes, connect, crash, exchange, read_to_end, run, until, until_subscribers};
 
 async fn until_blocked(client: &Client, count: usize) {
     let line = format!("\nblocked_clients:{count}\r");
@@ -107,13 +107,13 @@ async fn a_long_pipeline_runs_to_its_end_after_its_connection_is_dropped() {
 #[tokio::test]
 async fn connections_close_when_their_node_stops_or_fails() {
     for fails in [false, true] {
-        let site = Site::single().await;
+        let site = Site::start(1, NodeBuilder::from).await;
         let node = &site.nodes[0];
         let (idle, mut blocked) = (node.connect(), node.connect());
         blocked.write_all(b"INCR count\r\nBLPOP jobs 0\r\n").await.unwrap();
         until_blocked(&site.client(), 1).await;
         if fails {
-            node.critical_tasks().spawn("a task that ends", async {});
+            crash(node).await;
         } else {
             node.stop().await;
         }

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use quorate::{CallErrorKind, Client, Node, NodeBuilder, Value};
 use tokio::sync::mpsc;
 
-use crate::site::{Site, completes, run, until, until_subscribers};
+use crate::site::{Site, completes, crash, run, until, until_subscribers};
 
 /// Longer than any test, so that only a release frees the lock.
 const LONG_TTL: Duration = Duration::from_secs(3600);
@@ -84,7 +84,7 @@ async fn a_lock_outlives_its_ttl_a_failover_and_the_memory_limit() {
     let first_expiry = expiry_ms(&client).await;
     run(&client, "CONFIG SET maxmemory 1 maxmemory-policy volatile-ttl").await;
     assert_eq!(client.set("key", "value").await.unwrap_err().code(), Some("OOM"));
-    site.nodes[leader].kill().await;
+    crash(&site.nodes[leader]).await;
     until(async || lock.is_lost() || expiry_ms(&client).await >= first_expiry + ttl.as_millis() as i64).await;
     assert!(!lock.is_lost());
     lock.unlock().await.unwrap();
@@ -239,7 +239,7 @@ async fn in_an_outage_the_waiters_fail_together_but_not_for_an_attempt_from_befo
     let hold_max = Duration::from_secs(1);
     let site = Site::start(3, |options| NodeBuilder::from(options).hold_max(hold_max)).await;
     let client = site.client();
-    join_all(site.nodes[1..].iter().map(Node::kill)).await;
+    join_all(site.nodes[1..].iter().map(crash)).await;
     until(async || site.nodes[0].readiness().is_err()).await;
     let (start, mut first) = (Instant::now(), pin!(client.lock("job", LONG_TTL)));
     assert!(first.as_mut().now_or_never().is_none());
@@ -248,7 +248,7 @@ async fn in_an_outage_the_waiters_fail_together_but_not_for_an_attempt_from_befo
     let later = completes(join_all((0..1000).map(|_| client.lock("job", LONG_TTL)))).await;
     assert!(later.iter().all(Result::is_err) && first.await.is_err());
     assert!(start.elapsed() > hold_max * 3 / 2, "they have had no attempt of their own");
-    site.nodes[0].kill().await;
+    crash(&site.nodes[0]).await;
 }
 
 #[tokio::test]
@@ -261,11 +261,11 @@ async fn the_failure_of_the_first_waiter_leaves_the_next_an_attempt_of_its_own()
     let outage = async {
         let waiting = async || run(&client, "PUBSUB CHANNELS").await.as_array().unwrap().len();
         until(async || waiting().await == 1).await;
-        join_all(site.nodes[1..].iter().map(Node::kill)).await;
+        join_all(site.nodes[1..].iter().map(crash)).await;
     };
     let (first, second, ()) = completes(async { tokio::join!(fail(), fail(), outage) }).await;
     assert!(first.max(second) - first.min(second) > hold_max / 10, "they have failed together");
-    site.nodes[0].kill().await;
+    crash(&site.nodes[0]).await;
 }
 
 #[tokio::test]

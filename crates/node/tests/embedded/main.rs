@@ -19,7 +19,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate::{ClientError, Components, Error, Membership, Node, NodeBuilder, NodeOptions, Phase, ReadMode};
+use quorate::{ClientError, Components, Error, Membership, Node, NodeBuilder, NodeOptions, Phase};
 
 /// Returns the options of a single-node cluster with a new data directory.
 fn single_node(name: &str) -> NodeOptions {
@@ -47,13 +47,12 @@ async fn an_address_that_is_taken_is_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_builder_sets_options_and_engine_settings() {
+async fn the_builder_sets_options() {
     let options = single_node("builder");
     let rdb_file = options.data_dir.with_file_name("dump.rdb");
-    let builder = NodeBuilder::from(options).rdb_file(Some(rdb_file.clone())).leader_priority(100);
+    let builder = NodeBuilder::from(options).rdb_file(Some(rdb_file.clone()));
     let node = builder.start(Components::real()).await.expect("a node");
     node.serving().await.expect("it serves");
-    assert_eq!(node.leader_priorities().into_values().collect::<Vec<_>>(), [100]);
     node.client().execute(&["SAVE"]).await.expect("it is saved");
     assert!(rdb_file.exists());
     node.stop().await;
@@ -83,29 +82,6 @@ async fn the_builder_rejects_what_the_server_rejects() {
         assert_matches!(error, Error::System { source, .. } if source.kind() == ErrorKind::InvalidInput);
     }
     assert!(!options.data_dir.exists());
-}
-
-/// Returns how many reads one `GET` of a new client adds to the metrics of lease reads.
-async fn lease_reads_of_a_get(options: NodeOptions) -> u64 {
-    let node = serving(options).await;
-    let lease_reads = || {
-        let metrics = node.metrics();
-        metrics.lease_reads_local + metrics.lease_reads_fallback
-    };
-    let client = node.client();
-    client.set("key", "value").await.expect("it is set");
-    let before = lease_reads();
-    assert_eq!(client.get("key").await, Ok(Some("value".into())));
-    let added = lease_reads() - before;
-    node.stop().await;
-    added
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_client_reads_by_lease_only_if_that_is_the_nodes_read_mode() {
-    assert_eq!(lease_reads_of_a_get(single_node("default-mode")).await, 0);
-    let options = NodeOptions { read_mode: ReadMode::Lease, ..single_node("lease-mode") };
-    assert_eq!(lease_reads_of_a_get(options).await, 1);
 }
 
 /// An empty cluster must not take the place of one whose data is still there.

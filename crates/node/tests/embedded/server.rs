@@ -93,7 +93,7 @@ async fn stopping_the_node_archives_its_last_writes_for_restore_from() {
 #[tokio::test]
 async fn errors_name_their_cause() {
     let dir = TempDir::new().unwrap();
-    let running = serving(&single(dir.path())).await;
+    let running = serving(&(single(dir.path()) + "enable-debug-command = 'local'")).await;
     for (line, expected) in [
         ("electon = '1s'", "settings, line 8: electon: unknown setting; did you mean election?"),
         ("election = '1ms'", "election: 1ms is out of range"),
@@ -107,9 +107,10 @@ async fn errors_name_their_cause() {
     assert!(completes(locked_out.stopped()).await.unwrap_err().to_string().starts_with("data-dir: "));
     assert!(locked_out.node().serving().await.unwrap_err().to_string().contains("data-dir: "));
 
-    running.node().critical_tasks().spawn("a task that ends", async {});
+    // The failure can overtake the reply.
+    let _ = running.node().client().execute(&["DEBUG", "PANIC", "read index"]).await;
     let error = completes(running.stopped()).await.unwrap_err();
-    assert!(format!("{error:?}").contains("a task that ends"), "{error:?}");
+    assert!(format!("{error:?}").contains("read index"), "{error:?}");
     serving(&single(dir.path())).await.stop().await.unwrap();
 }
 
@@ -167,27 +168,28 @@ async fn a_stop_finishes_the_requests_of_in_memory_connections() {
     crate::connections::assert_stop_finishes_pipeline(serving(&single(dir.path())).await.node()).await;
 }
 
-/// That an embedded server does free it is tested in `restarts.rs`.
+/// That an embedded server does free it is tested in `src/tests.rs`.
 #[test]
 fn the_binarys_server_does_not_free_its_data_before_the_exit() {
-    let (dir, marker) = (TempDir::new().unwrap(), Arc::new(()));
+    let dir = TempDir::new().unwrap();
     let mut loaded = Loaded::new(|setting, options, text| (setting.set)(options, text));
     loaded.apply_text("settings", &single(dir.path())).unwrap();
     loaded.derive_defaults();
     let (sender, mut started) = tokio::sync::mpsc::unbounded_channel();
     let hooks = Hooks { bound: Arc::new(move |bound| drop(sender.send(bound.node))), ..Hooks::default() };
-    let (shutdown, held) = (CancellationToken::new(), marker.clone());
+    let shutdown = CancellationToken::new();
     let serving = quorate_server::serve(loaded.options, hooks, shutdown.clone());
     let stop = async {
         let node = started.recv().await.unwrap();
-        node.observe_batches(move |_, _, _| drop(held.clone()));
         node.serving().await.unwrap();
         shutdown.cancel();
+        node.data_liveness()
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(completes(async { tokio::join!(serving, stop).0 })).unwrap();
+    let (outcome, data) = runtime.block_on(completes(async { tokio::join!(serving, stop) }));
+    outcome.unwrap();
     runtime.shutdown_timeout(quorate_server::RUNTIME_SHUTDOWN_TIMEOUT);
-    assert_eq!(Arc::strong_count(&marker), 2);
+    assert!(data.strong_count() > 0);
 }
 
 #[tokio::test]

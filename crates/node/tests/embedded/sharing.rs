@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorate::{Client, ClientError, NodeBuilder, Value};
 
-use crate::site::{Site, completes, run};
+use crate::site::{Site, completes, crash, run};
 
 /// Queues commands behind a watch, as if tasks had sent them at once, and releases them after `meanwhile`.
 async fn together(
@@ -59,12 +59,12 @@ async fn a_read_does_not_share_the_unknown_outcome_of_a_write() {
     .await;
     let mut nodes = Vec::from_iter(&site.nodes);
     nodes.sort_by_cached_key(|node| node.report().leader != node.id().map(|id| id.0));
-    let outage = async { join_all(nodes[1..].iter().map(|node| node.kill())).await };
+    let outage = async { join_all(nodes[1..].iter().map(|node| crash(node))).await };
     let replies = together(&nodes[0].client(), &["INCR n", "GET a", "INCR n", "GET b"], outage).await;
     for read in [&replies[1], &replies[3]] {
         assert!(read.as_ref().is_err_and(ClientError::had_no_effect), "{replies:?}");
     }
-    nodes[0].kill().await;
+    crash(nodes[0]).await;
 }
 
 #[tokio::test]

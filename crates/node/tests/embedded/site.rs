@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate::{Client, Components, Membership, Node, NodeBuilder, NodeOptions, Value};
+use quorate::{Client, Components, Membership, Node, NodeBuilder, NodeOptions, Phase, Value};
 use quorate_testkit::process::free_ports;
 use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
@@ -31,7 +31,7 @@ impl Site {
         for (number, address) in &peers {
             let membership = Membership::Static { number: *number, peers: peers.clone() };
             let options = NodeOptions::new(dir.path().join(number.to_string()), membership, address);
-            let builder = configure(options).segment_bytes(1 << 20);
+            let builder = configure(crashable(options)).segment_bytes(1 << 20);
             nodes.push(builder.start(Components::real()).await.unwrap());
         }
         until(async || nodes.iter().all(|node| node.readiness().is_ok())).await;
@@ -46,6 +46,21 @@ impl Site {
     pub(crate) async fn stop(&self) {
         join_all(self.nodes.iter().map(Node::stop)).await;
     }
+}
+
+/// Lets [`crash`] stop the node.
+pub(crate) fn crashable(mut options: NodeOptions) -> NodeOptions {
+    options.settings.set_node(&[(b"enable-debug-command", b"local")]).unwrap();
+    options
+}
+
+/// Makes a node fail, so that it stops without a graceful shutdown, and waits until it has.
+pub(crate) async fn crash(node: &Node) {
+    // The failure can overtake the reply.
+    let reply = completes(node.client().execute(&["DEBUG", "PANIC"])).await;
+    assert!(!reply.as_ref().is_err_and(|error| error.code() == Some("ERR")), "{reply:?}");
+    completes(node.phase().wait_for(|phase| matches!(phase, Phase::Failed(_)))).await.unwrap();
+    completes(node.stop()).await;
 }
 
 /// Returns a free address for each of the nodes 1 to `count`.

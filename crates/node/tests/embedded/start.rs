@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use tracing::instrument::WithSubscriber;
 
 use crate::single_node;
-use crate::site::{Site, completes, free_peers, until};
+use crate::site::{Site, completes, crash, crashable, free_peers, until};
 
 fn with_wildcard_bind(options: NodeOptions) -> NodeBuilder {
     NodeBuilder::new(options.data_dir, options.membership, options.peer_bind.replace("127.0.0.1", "0.0.0.0"))
@@ -48,8 +48,9 @@ async fn list_two_more_peers(first: &Path) -> Site {
     let (dir, mut nodes) = (TempDir::new().unwrap(), Vec::new());
     for (&number, address) in &peers {
         let data_dir = if number == 1 { first.into() } else { dir.path().join(number.to_string()) };
-        let builder =
-            NodeBuilder::new(data_dir, Membership::Static { number, peers: peers.clone() }, address);
+        let options =
+            NodeOptions::new(data_dir, Membership::Static { number, peers: peers.clone() }, address);
+        let builder = NodeBuilder::from(crashable(options));
         nodes.push(builder.segment_bytes(1 << 20).start(Components::real()).await.unwrap());
     }
     Site { nodes, dir }
@@ -68,7 +69,7 @@ async fn an_opened_directory_grows_to_its_listed_voters() {
     until(async || voters(&site.nodes[1]).await == 3).await;
     // A node becomes a voter once its log has caught up, which can be before it serves.
     until(async || site.nodes.iter().all(|node| node.readiness().is_ok())).await;
-    site.nodes[0].kill().await;
+    crash(&site.nodes[0]).await;
     assert_eq!(completes(site.nodes[2].client().get("key")).await, Ok(Some("value".into())));
     site.stop().await;
 }

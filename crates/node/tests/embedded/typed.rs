@@ -9,7 +9,7 @@ use quorate::CallErrorKind::{Conversion, HasWritten, Rejected, Retry, Stopped, U
 use quorate::{CallError, CallErrorKind, Json, NodeBuilder, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::site::{Site, completes, run, until};
+use crate::site::{Site, completes, crash, run, until};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Session {
@@ -107,12 +107,12 @@ async fn an_error_tells_an_outage_from_a_stop() {
     assert_eq!(kind(client.atomic([("SET", "key", 1)]).await), Retry);
     run(&client, "CONFIG SET maxmemory 0").await;
 
-    join_all(site.nodes[1..].iter().map(|node| node.kill())).await;
+    join_all(site.nodes[1..].iter().map(crash)).await;
     until(async || site.nodes[0].readiness().is_err()).await;
     assert_eq!(kind(client.call(("GET", "key")).await), Retry);
     assert_eq!(kind(client.atomic([("SET", "key", 1)]).await), Retry);
 
-    site.nodes[0].kill().await;
+    crash(&site.nodes[0]).await;
     assert_eq!(kind(client.call(("GET", "key")).await), Stopped);
     assert_eq!(kind(client.atomic([("SET", "key", 1)]).await), Stopped);
     assert_eq!(kind(client.subscribe(&["news"]).await.map(drop).map_err(CallError::from)), Stopped);

@@ -100,13 +100,6 @@ impl Presence {
         state.received = state.received.map(|_| Instant::now());
     }
 
-    /// Records that the current requests have waited out a stall of the node, from `start` until now.
-    pub(crate) fn note_stall_since(&self, start: Instant) {
-        self.stalls.record(start);
-        let mut state = self.state.lock();
-        state.received = state.received.map(|received| received.min(start));
-    }
-
     /// Returns the arrival of the requests that are submitted `now`.
     pub(crate) fn arrival(&self, now: Instant) -> Arrival {
         let state = self.state.lock();

@@ -79,7 +79,6 @@ impl Status {
             resp_port,
             uptime,
             config_file: options.config_file.clone(),
-            allocated_bytes: self.allocated_bytes.get().and_then(|measure| measure()),
             expired_keys: self.shared.expired(),
             evicted_keys: self.shared.evicted(),
         }

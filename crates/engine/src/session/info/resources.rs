@@ -32,7 +32,7 @@ pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     let used = base + facts.data.data_bytes;
     let sample = facts.context.memory.recent_sample();
     let (resident, allocator) = (sample.resident_bytes, sample.allocator);
-    let reported = facts.node.allocated_bytes.or(allocator.map(|stats| stats.allocated_bytes));
+    let reported = allocator.map(|stats| stats.allocated_bytes);
     // The best estimate if the allocator reports nothing.
     let allocated = reported.unwrap_or(used);
     let (active, allocator_resident) =
