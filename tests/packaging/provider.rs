@@ -1,7 +1,7 @@
 //! An application of `tests/packaging/cargo`, without the library's default features: two servers replicate over peer TLS.
 //!
-//! With its feature `own`, it installs a rustls provider. With `released`, it depends on `quorate-tls` instead, as the
-//! applications of version 0.5.0 do. The current directory has `ca.crt`, `node.crt` and `node.key`.
+//! With its feature `own`, it installs a rustls provider. With `tls`, it gets one from `quorate-tls`, on which it depends
+//! for `Components::tls`. The current directory has `ca.crt`, `node.crt` and `node.key`.
 
 use std::error::Error;
 use std::net::TcpListener;
@@ -26,7 +26,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         // This installs rustls' only provider, and would panic if there were two.
         rustls::ServerConfig::builder();
     }
-    #[cfg(feature = "released")]
+    #[cfg(feature = "tls")]
     {
         let files = quorate_tls::Files { cert: "node.crt".into(), key: "node.key".into(), ca: Some("ca.crt".into()) };
         let tls = Some(quorate_tls::Peers::load(quorate_tls::PeersOptions { files, both: false })?);

@@ -27,7 +27,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("service", &[]),
     // The other rows name `tls-core` as they import it: `tls`.
     ("tls-core", &["service"]),
-    ("tls", &["tls-core"]),
     ("client", &["resp", "tls"]),
     ("archive", &["mutations", "service", "tls"]),
     ("raft", &["mutations", "raft-types", "service", "settings", "storage", "tls"]),
@@ -318,7 +317,6 @@ fn only_the_default_feature_and_the_crate_tls_select_a_rustls_provider() {
     };
     assert_eq!(providers("-p quorate-node --no-default-features --features server"), [false, false]);
     assert_eq!(providers("-p quorate-node"), [true, false]);
-    assert_eq!(providers("-p quorate-tls --no-default-features"), [true, false]);
 }
 
 #[test]
