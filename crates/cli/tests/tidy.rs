@@ -25,8 +25,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("raft-types", &[]),
     ("storage", &["mutations", "raft-types", "settings"]),
     ("service", &[]),
-    // The other rows name `tls-core` as they import it: `tls`.
-    ("tls-core", &["service"]),
+    ("tls", &["service"]),
     ("client", &["resp", "tls"]),
     ("archive", &["mutations", "service", "tls"]),
     ("raft", &["mutations", "raft-types", "service", "settings", "storage", "tls"]),
@@ -120,8 +119,8 @@ const ALLOWED_DEPENDENTS: &[(&str, &[&str])] = &[
     ("anyhow", &["cli", "replay"]),
     ("mlua", &["script"]),
     ("mlua-sys", &["lua"]),
-    ("rustls", &["tls-core"]),
-    ("tokio-rustls", &["tls-core"]),
+    ("rustls", &["tls"]),
+    ("tokio-rustls", &["tls"]),
     ("mad-turmoil", &["testkit"]),
 ];
 
@@ -307,7 +306,7 @@ fn the_library_enables_no_feature_that_changes_what_an_application_does() {
 
 /// With a second provider, the application's own rustls builders panic.
 #[test]
-fn only_the_default_feature_and_the_crate_tls_select_a_rustls_provider() {
+fn only_default_features_select_a_rustls_provider() {
     let providers = |arguments: &str| {
         let line =
             format!("tree --frozen --edges normal --invert rustls --depth 0 --format {{f}} {arguments}");
@@ -317,6 +316,7 @@ fn only_the_default_feature_and_the_crate_tls_select_a_rustls_provider() {
     };
     assert_eq!(providers("-p quorate-node --no-default-features --features server"), [false, false]);
     assert_eq!(providers("-p quorate-node"), [true, false]);
+    assert_eq!(providers("-p quorate-tls"), [true, false]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use tracing_subscriber::filter::{Directive, LevelFilter};
 const REDIS_LEVELS: [(&str, &str); 4] =
     [("verbose", "debug"), ("notice", "info"), ("warning", "warn"), ("nothing", "off")];
 /// The log targets that can be selected alone.
-const TARGETS: [&str; 11] = [
+const TARGETS: [&str; 10] = [
     "openraft",
     "quorate",
     "quorate_commands",
@@ -21,14 +21,12 @@ const TARGETS: [&str; 11] = [
     "quorate_server",
     "quorate_storage",
     "quorate_tls",
-    "quorate_tls_core",
     "script",
 ];
 /// The prefixes under which modules logged in earlier releases, and today's.
-const MOVED: [(&str, &str); 3] = [
+const MOVED: [(&str, &str); 2] = [
     ("quorate_engine::parts::backup", "quorate_engine::parts::log_access::backup"),
     ("quorate::", "quorate_engine::"),
-    ("quorate_tls::", "quorate_tls_core::"),
 ];
 
 /// The value to store for a level, or for directives separated by commas, semicolons or whitespace.
@@ -129,7 +127,6 @@ mod tests {
             ("level=info", "info,level=info"),
             ("quorate_raft::adapters=debug", "quorate_raft::adapters=debug"),
             ("quorate::cluster=debug", "quorate::cluster=debug,quorate_engine::cluster=debug"),
-            ("quorate_tls::watch=info", "quorate_tls::watch=info,quorate_tls_core::watch=info"),
             ("off,hyper=debug", "off,hyper=debug"),
         ] {
             assert_eq!(effective(&parse(text).expect(text)), expected, "{text:?}");

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_testkit::{Authority, Valid};
-use quorate_tls_core::{
+use quorate_tls::{
     Client, ClientCertificates, ClientOptions, Files, PeerFailure, Peers, PeersOptions, Protocols, Reload,
     Server, ServerOptions, Validity, explain,
 };

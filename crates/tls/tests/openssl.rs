@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
-use quorate_tls_core::{
+use quorate_tls::{
     Client, ClientCertificates, ClientOptions, Error, Files, Peers, PeersOptions, Pin, Protocols, Server,
     ServerOptions, explain,
 };
