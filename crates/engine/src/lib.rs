@@ -37,7 +37,7 @@ pub use self::node::client::{
 };
 pub use self::node::formats::FORMATS;
 pub use self::node::{LogStats, Node};
-pub use self::parts::config::{Membership, NodeOptions, belongs_to_cluster};
+pub use self::parts::config::{Membership, belongs_to_cluster};
 pub use self::parts::{
     ArchiveEnd, ArchivePart, ArchivedHistory, Error, NodeConfig, Phase, Stage, backup, cluster_log, retained,
 };

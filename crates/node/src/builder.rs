@@ -1,7 +1,7 @@
 //! The builder of a node. Its methods take their descriptions and bounds from the settings table.
 //!
 //! Each row that is marked `engine` gets a method by itself. The other rows are mapped to the fields of
-//! [`NodeOptions`] below; that struct is exhaustive, so the mapping does not grow.
+//! [`NodeOptions`] below. Applications build that struct by its fields, so a new setting gets only a method.
 
 use std::io;
 use std::net::IpAddr;
@@ -13,7 +13,6 @@ use quorate_engine::NodeConfig;
 use quorate_settings::{self as table, EngineSettings, OutOfBounds, Row, description, with_engine_settings};
 use quorate_tls::{Files, Peers, PeersOptions};
 
-use crate::options::node_config;
 use crate::{Components, Error, LogEngineKind, Membership, Node, NodeOptions, ReadMode};
 
 /// Configures and starts a [`Node`]. The methods are named after the server's settings, and have the same defaults
@@ -127,7 +126,7 @@ impl NodeBuilder {
                 "peers: this node (node {number}) is not in the list; give every node the same complete list"
             )));
         }
-        let mut config = node_config(self.options, components);
+        let mut config = self.options.into_config(components);
         (config.settings, config.grows) = (self.settings, self.grows);
         if let Some(files) = self.peer_tls {
             config.tls = Some(load_peer_tls(files)?);

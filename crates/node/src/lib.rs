@@ -106,8 +106,8 @@ mod tests;
 #[doc(inline)]
 pub use quorate_engine::{
     Bottleneck, CallError, CallErrorKind, Client, ClientError, Error, FirstPassword, FromReply, Json, Limits,
-    Lock, Membership, Message, NodeOptions, NotReady, Phase, Subscription, SubscriptionError, ToArgs,
-    ToCommands, Watch, belongs_to_cluster,
+    Lock, Membership, Message, NotReady, Phase, Subscription, SubscriptionError, ToArgs, ToCommands, Watch,
+    belongs_to_cluster,
 };
 #[doc(inline)]
 pub use quorate_raft::{NodeId, Secrets};
@@ -119,6 +119,6 @@ pub use quorate_storage::LogEngineKind;
 pub use self::builder::NodeBuilder;
 pub use self::connection::Connection;
 pub use self::node::Node;
-pub use self::options::Components;
+pub use self::options::{Components, NodeOptions};
 #[cfg(feature = "server")]
 pub use self::server::{ServeError, Server, serve};

@@ -12,7 +12,6 @@ use tokio::sync::watch;
 use crate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal};
 use crate::backup::{BackupFile, BackupStream};
 use crate::connection::{Connection, Streams};
-use crate::options::node_config;
 use crate::{Client, Components, Error, NodeId, NodeOptions, NotReady, Phase};
 
 /// A handle to a running cluster member. Clones are cheap and refer to the same node.
@@ -71,7 +70,7 @@ impl Node {
     /// # Errors
     /// The peer port cannot be bound, or the data directory cannot be opened.
     pub async fn start(options: NodeOptions, components: Components) -> Result<Node, Error> {
-        quorate_engine::Node::start(node_config(options, components)).await.map(Node::new)
+        quorate_engine::Node::start(options.into_config(components)).await.map(Node::new)
     }
 
     /// Waits until the node serves clients. A member that finds no quorum stops waiting after `hold-max`, and this call

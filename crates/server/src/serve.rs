@@ -12,9 +12,7 @@ use futures_util::future::BoxFuture;
 use quorate_commands::Settings;
 use quorate_engine::admin::{Addresses, Call};
 use quorate_engine::session::Backend as _;
-use quorate_engine::{
-    Allocator, FirstPassword, Limits, Membership, Node, NodeConfig, NodeOptions, Phase, session,
-};
+use quorate_engine::{Allocator, FirstPassword, Limits, Membership, Node, NodeConfig, Phase, session};
 use quorate_tls::{Peers, Reload, Server};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -195,11 +193,10 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     warn_of_readable_secrets(&options);
     let first_password =
         options.requirepass_file.as_deref().map(|path| password("requirepass-file", path)).transpose()?;
-    let mut node_options = node_options(&options, announce, shared, &ports);
-    node_options.first_password = first_password.map(FirstPassword::new);
-    node_options.config_file = path_text(hooks.config_file.as_deref());
     let all = tls.all();
     let config = NodeConfig {
+        first_password: first_password.map(FirstPassword::new),
+        config_file: path_text(hooks.config_file.as_deref()),
         tls: tls.peers.clone(),
         restore: options.restore_source()?,
         allocator: hooks.allocator,
@@ -207,7 +204,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         log: hooks.log.clone(),
         migrate_targets: Some(Arc::new(Connections::default())),
         client_capacity: if ports.resp.is_some() { connection_limit.max() } else { usize::MAX },
-        ..node_options.into()
+        ..node_config(&options, announce, shared, &ports)
     };
     let environment = Environment { files, archive, certificates: all.clone() };
     let services =
@@ -454,12 +451,12 @@ fn warn_of_readable_secrets(options: &ServeOptions) {
     }
 }
 
-fn node_options(
+fn node_config(
     options: &ServeOptions,
     announce: Addresses,
     secrets: quorate_engine::Secrets,
     ports: &Ports,
-) -> NodeOptions {
+) -> NodeConfig {
     let membership = match options.node {
         Some(number) if options.join.is_empty() => {
             Membership::Static { number, peers: options.peers.clone() }
@@ -468,8 +465,7 @@ fn node_options(
     };
     let millis = Duration::from_millis;
     let size = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
-    let settings = own_settings(options, ports);
-    NodeOptions {
+    NodeConfig {
         bind_outgoing: options.bind_outgoing,
         announce,
         secrets,
@@ -494,8 +490,8 @@ fn node_options(
         read_mode: options.read_mode,
         rdb_file: options.rdb_file.clone(),
         show_roles: options.roles == Roles::Leader,
-        settings,
-        ..NodeOptions::new(&options.data_dir, membership, &options.peer_bind)
+        node_settings: own_settings(options, ports),
+        ..NodeConfig::new(&options.data_dir, membership, &options.peer_bind)
     }
 }
 

@@ -40,8 +40,8 @@ macro_rules! settings {
 /// Expands the rows that are marked `engine`.
 macro_rules! engine_settings {
     ($(engine $id:ident => $field:ident: $value:ty;)+) => {
-        /// The settings that the node and Raft read, and for which `quorate::NodeOptions` has no field. That struct
-        /// is exhaustive, so it can get none. `quorate::NodeBuilder` has a method for each.
+        /// The settings of the rows that are marked `engine`, which the node and Raft read.
+        /// `quorate::NodeBuilder` has a method for each.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub struct EngineSettings {$(
             #[doc = concat!("The value of [`", stringify!($id), "`].")]

@@ -7,7 +7,7 @@ use quorate_storage::disk::sim::SimDisk;
 use quorate_testkit::process::free_ports;
 
 use crate::clock::WallClock;
-use crate::{Membership, Node, NodeConfig, NodeOptions};
+use crate::{Membership, Node, NodeConfig};
 
 /// Returns a free loopback address for each of the nodes 1 to `count`.
 pub(crate) fn free_addresses(count: u32) -> BTreeMap<u32, String> {
@@ -15,7 +15,7 @@ pub(crate) fn free_addresses(count: u32) -> BTreeMap<u32, String> {
 }
 
 fn config(membership: Membership, address: &str) -> NodeConfig {
-    NodeConfig { disk: Some(Arc::new(SimDisk::new(1))), ..NodeOptions::new("", membership, address).into() }
+    NodeConfig { disk: Some(Arc::new(SimDisk::new(1))), ..NodeConfig::new("", membership, address) }
 }
 
 pub(crate) async fn start(membership: Membership, address: &str) -> Node {

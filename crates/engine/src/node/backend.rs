@@ -187,7 +187,7 @@ impl Backend for Node {
     }
 
     async fn collect_reads(&self, keys: Vec<(DbIndex, Bytes)>, logs_keys: bool, logs_all: bool) {
-        let wait_max = self.inner.common.config.options.limits.hold / 2;
+        let wait_max = self.inner.common.config.limits.hold / 2;
         self.inner.clients.collect_reads(keys, logs_keys, logs_all, wait_max).await;
     }
 
@@ -208,7 +208,7 @@ impl Backend for Node {
     }
 
     fn read_mode(&self) -> ReadMode {
-        self.inner.common.config.options.read_mode
+        self.inner.common.config.read_mode
     }
 
     fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
@@ -231,7 +231,7 @@ impl Backend for Node {
     fn refresh_context(&self) {}
 
     async fn wait_for_start(&self, wait: StartWait) {
-        let hold = self.inner.common.config.options.limits.hold;
+        let hold = self.inner.common.config.limits.hold;
         let uptime = self.inner.lifecycle.uptime();
         let remaining = match wait {
             StartWait::Short => START_PAUSE_MAX.min(hold).saturating_sub(uptime),

@@ -218,7 +218,7 @@ impl Node {
     pub async fn stop_after_waiting(&self, waited: Duration) {
         /// The time that remains for committing the delivery acknowledgements of the last connections.
         const LAST_ACKS_TIMEOUT: Duration = Duration::from_secs(1);
-        let drain_max = self.inner.common.config.options.drain_max;
+        let drain_max = self.inner.common.config.drain_max;
         let rest = drain_max.saturating_sub(waited).max(LAST_ACKS_TIMEOUT);
         self.inner.supervisor.stop(rest.min(drain_max)).await;
     }

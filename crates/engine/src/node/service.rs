@@ -72,7 +72,7 @@ impl Service {
                 json(&())
             }
             INVITE => {
-                if let Membership::Static { number, .. } = config.options.membership {
+                if let Membership::Static { number, .. } = config.membership {
                     former_cluster::accept_invitation(peers, number, sender, &read(&body)?);
                 }
                 json(&())

@@ -83,8 +83,8 @@ impl Inner {
             disk: disk.clone(),
             peers: common.peers.clone(),
             source: config.restore.clone(),
-            membership: config.options.membership.clone(),
-            addresses: config.options.announce.clone(),
+            membership: config.membership.clone(),
+            addresses: config.announce.clone(),
             blocking: tasks.blocking(),
             awaited: config.is_embedded.then(|| tasks.tracker()),
             node: status.clone(),
@@ -124,7 +124,7 @@ impl Inner {
             None => {
                 let trace = open_trace(disk, lifecycle.clone(), tasks);
                 let last = last_index(&directory.log);
-                Some(Tracer::start(trace, shared.clone(), &config.options.data_dir, last).await)
+                Some(Tracer::start(trace, shared.clone(), &config.data_dir, last).await)
             }
         };
         let components = Components {
@@ -138,7 +138,7 @@ impl Inner {
             peer_committed: remembered,
             missing: directory.corrupt_tail.as_ref().and_then(|tail| tail.last),
         };
-        addresses::seed_transport(&config.options.membership, peers.transport());
+        addresses::seed_transport(&config.membership, peers.transport());
         let options = raft_options(config).with_log_backlog(backlog_bytes);
         let started = tokio::select! {
             biased;
@@ -161,17 +161,11 @@ impl Inner {
             Executor::Inline | Executor::Later(_) => Reclaimer::inline(),
         };
         let PeerIdentity { node, incarnation, .. } = peers.transport().identity();
-        let (origin, failover_max) =
-            (Origin { node, incarnation }, health::failover_max(config.options.election));
+        let (origin, failover_max) = (Origin { node, incarnation }, health::failover_max(config.election));
         Ok(Applier {
             context: context.clone(),
             shared: shared.clone(),
-            batcher: Batcher::new(
-                origin,
-                config.options.limits.clone(),
-                context.clients.clone(),
-                failover_max,
-            ),
+            batcher: Batcher::new(origin, config.limits.clone(), context.clients.clone(), failover_max),
             blocked: blocked.clone(),
             reclaimer,
             memory_gate: memory_gate.clone(),
@@ -180,20 +174,20 @@ impl Inner {
                 snapshots: directory.snapshots.clone(),
                 period: config.holds.flush,
             }),
-            own_level: config.options.feature_level,
+            own_level: config.feature_level,
         })
     }
 }
 
 /// Binds the peer port, on Raft's runtime.
 async fn listen_for_peers(config: &NodeConfig, tasks: &Tasks) -> Result<Transport, Unbound> {
-    let (address, net) = (config.options.peer_bind.clone(), config.net.clone());
+    let (address, net) = (config.peer_bind.clone(), config.net.clone());
     let options = TransportOptions {
         critical_tasks: tasks.critical().clone(),
-        secrets: config.options.all_secrets(),
+        secrets: config.secrets.clone(),
         tls: config.tls.clone(),
-        connect_from: config.options.bind_outgoing,
-        frame_bytes_max: config.options.limits.group_bytes_max + FRAME_OVERHEAD_BYTES,
+        connect_from: config.bind_outgoing,
+        frame_bytes_max: config.limits.group_bytes_max + FRAME_OVERHEAD_BYTES,
         ..TransportOptions::default()
     };
     // The server rejects these settings. Applications of earlier releases must keep starting.
@@ -208,8 +202,7 @@ async fn listen_for_peers(config: &NodeConfig, tasks: &Tasks) -> Result<Transpor
         let listeners = binding::for_peers(&net, &address).await?;
         Transport::serve(net, listeners, options).map_err(|source| Unbound { address, source })
     });
-    let ended =
-        |error: JoinError| Unbound { address: config.options.peer_bind.clone(), source: error.into() };
+    let ended = |error: JoinError| Unbound { address: config.peer_bind.clone(), source: error.into() };
     bound.await.map_err(ended)?
 }
 
@@ -242,16 +235,17 @@ fn last_index(log: &Log) -> u64 {
     log.state().last.map_or(0, |last| last.index)
 }
 
-fn raft_options(NodeConfig { options, settings, holds, .. }: &NodeConfig) -> RaftOptions {
+fn raft_options(config: &NodeConfig) -> RaftOptions {
+    let NodeConfig { settings, holds, .. } = config;
     RaftOptions {
-        heartbeat: options.heartbeat,
+        heartbeat: config.heartbeat,
         // openraft first waits out the leader lease (`election_max`), then a random time between the two.
-        election_min: options.election / 2,
-        election_max: options.election,
-        snapshot_log_bytes: options.snapshot_log_bytes,
-        keep_log_bytes: options.log_kept_bytes_max,
+        election_min: config.election / 2,
+        election_max: config.election,
+        snapshot_log_bytes: config.snapshot_log_bytes,
+        keep_log_bytes: config.log_kept_bytes_max,
         is_archived: holds.is_archived,
-        snapshot_bytes_per_second: options.snapshot_send_bytes_per_second,
+        snapshot_bytes_per_second: config.snapshot_send_bytes_per_second,
         settings: settings.clone(),
         ..RaftOptions::default()
     }

@@ -29,7 +29,7 @@ impl Node {
     pub async fn finish_streams(&self, streams: &TaskTracker) {
         streams.close();
         if !streams.is_empty() {
-            self.finish_connections(streams, self.inner.common.config.options.drain_max).await;
+            self.finish_connections(streams, self.inner.common.config.drain_max).await;
         }
     }
 }

@@ -98,7 +98,7 @@ impl Bootstrap {
 
     /// Returns the node's disk, and creates the data directory if that is a real one.
     pub(crate) fn open_disk(&self) -> Result<Arc<dyn Disk>, Error> {
-        let dir = &self.config.options.data_dir;
+        let dir = &self.config.data_dir;
         let failed = |error: io::Error| {
             let with_path = io::Error::new(error.kind(), format!("{}: {error}", dir.display()));
             Error::system("cannot create the data directory", with_path)
@@ -133,7 +133,7 @@ impl Bootstrap {
                     let report = |why| self.lifecycle.report_startup(why);
                     let (me, log) = (identity_of(&directory), position_of(&directory));
                     let checked =
-                        directory_check::check(&self.config.options.membership, &self.peers, me, log, report);
+                        directory_check::check(&self.config.membership, &self.peers, me, log, report);
                     checked
                         .await
                         .map_err(|error| Error::system("another process is running as this node", error))?
@@ -151,7 +151,7 @@ impl Bootstrap {
             drop(directory);
             DataDir::quarantine(disk.as_ref(), &why).map_err(storage)?;
         }
-        if self.config.options.membership.has_no_addresses() {
+        if self.config.membership.has_no_addresses() {
             // It would wait forever, since no other node knows of it either.
             let why = "the data directory holds no cluster data, and neither peers nor join addresses are configured";
             return Err(Error::system(
@@ -184,7 +184,7 @@ impl Bootstrap {
         let options = DataDirOptions {
             node_id,
             log: LogOptions {
-                segment_bytes: self.config.options.segment_bytes,
+                segment_bytes: self.config.segment_bytes,
                 when_full: WhenFull::Wait,
                 recent_bytes_max: budget.log_cache_bytes(),
                 // The backlog fills again while its other half is written.
@@ -193,7 +193,7 @@ impl Bootstrap {
                 salt_seed: self.config.disk.is_some().then(|| (self.config.seeds)()),
                 ..defaults
             },
-            engine: self.config.options.log_engine,
+            engine: self.config.log_engine,
             executor: self.config.executor,
             ledger: self.config.disk.is_none(),
         };
@@ -213,9 +213,9 @@ impl Bootstrap {
         let Bootstrap { formed, config, peers, lifecycle, .. } = self;
         let drawn = (u128::from((config.seeds)()) << 64 | u128::from((config.seeds)())).max(1);
         let newcomer = Newcomer {
-            membership: &config.options.membership,
-            addresses: &config.options.announce,
-            feature_level: config.options.feature_level,
+            membership: &config.membership,
+            addresses: &config.announce,
+            feature_level: config.feature_level,
             requested: restore.requested,
         };
         let mut last = String::new();
@@ -231,7 +231,7 @@ impl Bootstrap {
 
     /// The node with the lowest number writes the first membership; every node waits until it is a member.
     pub(crate) async fn form_or_wait(&self, raft: &Raft) -> Result<(), Error> {
-        let options = &self.config.options;
+        let config = &self.config;
         let cluster = self.peers.transport().identity().cluster;
         let mut members = raft.members_watch();
         // A node with a log reports its members shortly. It must not form the cluster again: a peer that has lost its
@@ -246,11 +246,11 @@ impl Bootstrap {
         while raft.members().nodes.is_empty() {
             if !has_log
                 && !is_restored
-                && let Membership::Static { number, peers } = &options.membership
+                && let Membership::Static { number, peers } = &config.membership
                 && formation::is_founder(*number, peers)
                 && self.peers.transport().identity().node == rules::first_id(*number)
                 && let Some(mut first) =
-                    formation::first_members(*number, peers, &self.peers, cluster, &options.announce).await
+                    formation::first_members(*number, peers, &self.peers, cluster, &config.announce).await
             {
                 let founder = first.get_mut(&rules::first_id(*number)).expect("the founder is a member");
                 *founder = growth::with_growth(founder.clone(), self.config.grows);

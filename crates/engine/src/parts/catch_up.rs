@@ -62,7 +62,7 @@ impl CatchUp {
     pub(crate) async fn run(self) {
         let CatchUp { config, shared, batcher, tasks, lifecycle, .. } = &self;
         lifecycle.report_startup("waiting for a leader to report the commit index".into());
-        match tokio::time::timeout(config.options.limits.hold, self.replication.first_read_index()).await {
+        match tokio::time::timeout(config.limits.hold, self.replication.first_read_index()).await {
             Ok(read_index) => {
                 if shared.applied() < read_index.index {
                     lifecycle.report_startup(format!("applying the log up to entry {}", read_index.index));
@@ -73,7 +73,7 @@ impl CatchUp {
                 "no contact with a leader since startup; clients are rejected until a leader is reachable"
             ),
         }
-        if let Some(password) = &config.options.first_password {
+        if let Some(password) = &config.first_password {
             let (is_settled, report) = (|| lifecycle.has_caught_up(), |why| lifecycle.report_startup(why));
             first_password::propose(password, batcher, shared, is_settled, report).await;
         }

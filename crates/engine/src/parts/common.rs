@@ -32,7 +32,7 @@ impl Common {
         Common {
             shared: config.shared_state(),
             clock: Arc::new(SharedClock::of(config.clock.clone())),
-            peers: Peers::new(transport, addresses::advertised(&config.options.announce.peer)),
+            peers: Peers::new(transport, addresses::advertised(&config.announce.peer)),
             memory_gate: MemoryGate::new(context.clone()),
             blocked: Arc::default(),
             divergence: Arc::default(),

@@ -42,10 +42,60 @@ pub fn belongs_to_cluster(data_dir: &Path) -> std::io::Result<bool> {
     Ok(identity.is_some_and(|identity| identity.cluster_id.is_some()))
 }
 
-/// Everything that a node starts with. Convert [`NodeOptions`] to get the production defaults, and change fields.
+/// Everything that a node starts with. Start from [`NodeConfig::new`], and change fields.
+#[derive(Clone)]
 pub struct NodeConfig {
-    /// The settings that the library has released as fields. That struct is exhaustive, so it gets no new one.
-    pub options: NodeOptions,
+    /// The data directory.
+    pub data_dir: PathBuf,
+    /// How the node forms or joins its cluster.
+    pub membership: Membership,
+    /// Where to listen for peers: `host:port`, or several, separated by spaces. A leading `-` makes one optional.
+    pub peer_bind: String,
+    /// The local address of outgoing peer connections.
+    pub bind_outgoing: Option<IpAddr>,
+    /// The addresses advertised to peers and clients.
+    pub announce: Addresses,
+    /// The shared secrets with which the nodes authenticate each other. They can be replaced at runtime.
+    pub secrets: Secrets,
+    /// The initial password of the default user in a new cluster. It never overwrites a password that is set later.
+    pub first_password: Option<FirstPassword>,
+    /// The default read mode of new connections.
+    pub read_mode: ReadMode,
+    /// The maximum staleness of a read in `local` mode.
+    pub staleness_max: Duration,
+    /// Limits on the requests that this node queues for the leader.
+    pub limits: Limits,
+    /// The leader's heartbeat interval.
+    pub heartbeat: Duration,
+    /// The election timeout: a leader that a majority cannot reach for this long is replaced. A node that
+    /// finds no majority to agree starts an election after 1.5 to 2 times this duration.
+    pub election: Duration,
+    /// The storage engine of the Raft log.
+    pub log_engine: LogEngineKind,
+    /// Size of one log segment.
+    pub segment_bytes: u64,
+    /// The memory limit of the process in bytes. With 0, only the cgroup limit and the host's memory apply.
+    pub process_memory_max: u64,
+    /// A snapshot is taken once the log has grown by this many bytes since the last one.
+    pub snapshot_log_bytes: u64,
+    /// The maximum number of log bytes retained before a snapshot, so that slow followers can catch up.
+    pub log_kept_bytes_max: u64,
+    /// The rate limit for sending a snapshot to one node, in bytes per second. 0 disables the limit.
+    pub snapshot_send_bytes_per_second: u64,
+    /// How long a graceful shutdown waits for open requests.
+    pub drain_max: Duration,
+    /// The RDB file that `SAVE` and `BGSAVE` write. With `None`, they write no RDB file.
+    pub rdb_file: Option<PathBuf>,
+    /// Whether `INFO`, `ROLE` and `HELLO` show followers as replicas of the leader. Otherwise every node reports
+    /// itself as a master.
+    pub show_roles: bool,
+    /// The highest feature level that this node advertises. Defaults to the level of this version; tests lower it
+    /// to act as an older version.
+    pub feature_level: u32,
+    /// Node settings in Redis' names, as `CONFIG GET` shows them on this node.
+    pub node_settings: Settings,
+    /// The configuration file, for `INFO`; empty without one.
+    pub config_file: String,
     /// The other settings, generated from the settings table.
     pub settings: settings::EngineSettings,
     /// The setting `site`, or nothing.
@@ -96,10 +146,40 @@ pub struct NodeConfig {
     pub entry_observer: Option<EntryObserver>,
 }
 
-impl From<NodeOptions> for NodeConfig {
-    fn from(options: NodeOptions) -> NodeConfig {
+impl NodeConfig {
+    /// Returns production defaults for everything except the three given values.
+    pub fn new(
+        data_dir: impl Into<PathBuf>,
+        membership: Membership,
+        peer_bind: impl Into<String>,
+    ) -> NodeConfig {
+        let peer_bind = peer_bind.into();
+        let first = BindAddress::list(&peer_bind).next().map_or("", |first| first.address).to_owned();
         NodeConfig {
-            options,
+            data_dir: data_dir.into(),
+            membership,
+            announce: Addresses { peer: first, ..Addresses::default() },
+            peer_bind,
+            bind_outgoing: None,
+            secrets: Secrets::default(),
+            first_password: None,
+            read_mode: settings::READ_MODE.default,
+            staleness_max: settings::STALENESS_MAX.default_duration(),
+            limits: Limits::default(),
+            heartbeat: settings::HEARTBEAT.default_duration(),
+            election: settings::ELECTION.default_duration(),
+            log_engine: settings::LOG_ENGINE.default.into(),
+            segment_bytes: settings::SEGMENT_BYTES.default,
+            process_memory_max: settings::PROCESS_MEMORY_MAX.default,
+            snapshot_log_bytes: settings::SNAPSHOT_LOG_BYTES.default,
+            log_kept_bytes_max: settings::LOG_KEPT_BYTES_MAX.default,
+            snapshot_send_bytes_per_second: settings::SNAPSHOT_SEND_BYTES_PER_SECOND.default,
+            drain_max: settings::DRAIN_MAX.default_duration(),
+            rdb_file: None,
+            show_roles: settings::ROLES.default == settings::Roles::Leader,
+            feature_level: level::LEVEL,
+            node_settings: Settings::default(),
+            config_file: String::new(),
             settings: settings::EngineSettings::default(),
             site: String::new(),
             grows: false,
@@ -123,131 +203,9 @@ impl From<NodeOptions> for NodeConfig {
             entry_observer: None,
         }
     }
-}
 
-impl NodeConfig {
-    /// How long a step of a request may be overdue before the node is not ready.
-    pub(crate) fn readiness_timeout(&self) -> Duration {
-        health::timeout(self.options.staleness_max, self.options.limits.hold, self.options.election)
-    }
-
-    /// In a simulation, nothing may depend on the real host or process.
-    pub(crate) fn is_simulated(&self) -> bool {
-        matches!(self.executor, Executor::Later(_))
-    }
-
-    /// Returns the node's replicated state, which is empty.
-    pub(crate) fn shared_state(&self) -> Arc<SharedState> {
-        SharedState::observed(self.batch_observer.clone(), self.entry_observer.clone())
-    }
-
-    /// Returns the state that the node's sessions share.
-    pub(crate) fn server_context(&self) -> ServerContext {
-        let context = ServerContext::new(self.options.settings.clone());
-        let context = context.with_rdb_file(self.options.rdb_file.clone());
-        context.limit_clients(self.client_capacity);
-        if let Some(allocator) = self.allocator {
-            context.memory.allocator.get_or_init(|| allocator);
-            context.set_memory_release(allocator.release);
-        }
-        if let Some(log) = &self.log {
-            context.set_log(log.clone());
-        }
-        if let Some(targets) = &self.migrate_targets {
-            context.set_migrate_targets(targets.clone());
-        }
-        context
-    }
-}
-
-/// The settings of a node. Start from [`NodeOptions::new`] and change individual fields.
-///
-/// ```
-/// use quorate::{Membership, NodeOptions, ReadMode};
-///
-/// let peers = (1..=3).map(|number| (number, format!("10.0.0.{number}:16379"))).collect();
-/// let mut options = NodeOptions::new("data", Membership::Static { number: 2, peers }, "10.0.0.2:16379");
-/// options.secret = Some(b"the same on all nodes".to_vec());
-/// options.read_mode = ReadMode::Lease;
-/// ```
-#[derive(Clone)]
-pub struct NodeOptions {
-    /// The data directory.
-    pub data_dir: PathBuf,
-    /// How the node forms or joins its cluster.
-    pub membership: Membership,
-    /// Where to listen for peers: `host:port`, or several, separated by spaces. A leading `-` makes one optional.
-    pub peer_bind: String,
-    /// The local address of outgoing peer connections.
-    pub bind_outgoing: Option<IpAddr>,
-    /// The addresses advertised to peers and clients.
-    pub announce: Addresses,
-    /// The shared secret that the nodes use to authenticate each other.
-    pub secret: Option<Vec<u8>>,
-    /// Additional secrets, which can be replaced at runtime. During credential rotation, keep both the old and the
-    /// new secret until every node has the new one.
-    pub secrets: Secrets,
-    /// The initial password of the default user in a new cluster. It never overwrites a password that is set later.
-    pub first_password: Option<FirstPassword>,
-    /// The default read mode of new connections. A [`Client`](crate::Client) starts in `Index` instead of `Local`.
-    pub read_mode: ReadMode,
-    /// The maximum staleness of a read in `local` mode.
-    pub staleness_max: Duration,
-    /// Limits on the requests that this node queues for the leader.
-    pub limits: Limits,
-    /// The leader's heartbeat interval.
-    pub heartbeat: Duration,
-    /// The election timeout: a leader that a majority cannot reach for this long is replaced. A node that
-    /// finds no majority to agree starts an election after 1.5 to 2 times this duration.
-    pub election: Duration,
-    /// The storage engine of the Raft log.
-    pub log_engine: LogEngineKind,
-    /// Size of one log segment.
-    pub segment_bytes: u64,
-    /// The memory limit of the process in bytes. With 0, only the cgroup limit and the host's memory apply.
-    pub process_memory_max: u64,
-    /// A snapshot is taken once the log has grown by this many bytes since the last one.
-    pub snapshot_log_bytes: u64,
-    /// The maximum number of log bytes retained before a snapshot, so that slow followers can catch up.
-    pub log_kept_bytes_max: u64,
-    /// The rate limit for sending a snapshot to one node, in bytes per second. 0 disables the limit.
-    pub snapshot_send_bytes_per_second: u64,
-    /// How long a graceful shutdown waits for open requests.
-    pub drain_max: Duration,
-    /// The RDB file that `SAVE` and `BGSAVE` write. With `None`, they write no RDB file.
-    pub rdb_file: Option<PathBuf>,
-    /// Whether `INFO`, `ROLE` and `HELLO` show followers as replicas of the leader. Otherwise every node reports
-    /// itself as a master.
-    pub show_roles: bool,
-    /// The highest feature level that this node advertises. Defaults to the level of this version; tests lower it
-    /// to act as an older version.
-    #[doc(hidden)]
-    pub feature_level: u32,
-    /// Node settings in Redis' names, as `CONFIG GET` shows them on this node.
-    pub settings: Settings,
-    /// The configuration file, for `INFO`; empty without one.
-    pub config_file: String,
-}
-
-/// Omits the secret, and the Redis settings, which may hold a password.
-impl std::fmt::Debug for NodeOptions {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut shown = f.debug_struct("NodeOptions");
-        macro_rules! show {
-            ($($field:ident)+) => { $(shown.field(stringify!($field), &self.$field);)+ };
-        }
-        show! {
-            data_dir membership peer_bind bind_outgoing announce first_password read_mode staleness_max limits
-            heartbeat election log_engine segment_bytes process_memory_max snapshot_log_bytes log_kept_bytes_max
-            snapshot_send_bytes_per_second drain_max rdb_file show_roles feature_level config_file
-        }
-        shown.field("secret", &self.secret.as_ref().map(|_| "…")).finish_non_exhaustive()
-    }
-}
-
-impl NodeOptions {
     /// Replaces an advertised address that no peer could connect to with this node's entry in `peers`.
-    pub fn with_connectable_address(mut self) -> NodeOptions {
+    pub fn with_connectable_address(mut self) -> NodeConfig {
         if addresses::advertised(&self.announce.peer).is_empty() {
             match &self.membership {
                 Membership::Static { number, peers } => {
@@ -264,49 +222,37 @@ impl NodeOptions {
         self
     }
 
-    /// Returns the secrets with which this node and its peers authenticate each other.
-    pub(crate) fn all_secrets(&self) -> Secrets {
-        if let Some(secret) = &self.secret {
-            self.secrets.add(secret.clone());
-        }
-        self.secrets.clone()
+    /// How long a step of a request may be overdue before the node is not ready.
+    pub(crate) fn readiness_timeout(&self) -> Duration {
+        health::timeout(self.staleness_max, self.limits.hold, self.election)
     }
 
-    /// Returns production defaults for everything except the three given values.
-    pub fn new(
-        data_dir: impl Into<PathBuf>,
-        membership: Membership,
-        peer_bind: impl Into<String>,
-    ) -> NodeOptions {
-        let peer_bind = peer_bind.into();
-        let first = BindAddress::list(&peer_bind).next().map_or("", |first| first.address).to_owned();
-        NodeOptions {
-            data_dir: data_dir.into(),
-            membership,
-            announce: Addresses { peer: first, ..Addresses::default() },
-            peer_bind,
-            bind_outgoing: None,
-            secret: None,
-            secrets: Secrets::default(),
-            first_password: None,
-            read_mode: settings::READ_MODE.default,
-            staleness_max: settings::STALENESS_MAX.default_duration(),
-            limits: Limits::default(),
-            heartbeat: settings::HEARTBEAT.default_duration(),
-            election: settings::ELECTION.default_duration(),
-            log_engine: settings::LOG_ENGINE.default.into(),
-            segment_bytes: settings::SEGMENT_BYTES.default,
-            process_memory_max: settings::PROCESS_MEMORY_MAX.default,
-            snapshot_log_bytes: settings::SNAPSHOT_LOG_BYTES.default,
-            log_kept_bytes_max: settings::LOG_KEPT_BYTES_MAX.default,
-            snapshot_send_bytes_per_second: settings::SNAPSHOT_SEND_BYTES_PER_SECOND.default,
-            drain_max: settings::DRAIN_MAX.default_duration(),
-            rdb_file: None,
-            show_roles: settings::ROLES.default == settings::Roles::Leader,
-            feature_level: level::LEVEL,
-            settings: Settings::default(),
-            config_file: String::new(),
+    /// In a simulation, nothing may depend on the real host or process.
+    pub(crate) fn is_simulated(&self) -> bool {
+        matches!(self.executor, Executor::Later(_))
+    }
+
+    /// Returns the node's replicated state, which is empty.
+    pub(crate) fn shared_state(&self) -> Arc<SharedState> {
+        SharedState::observed(self.batch_observer.clone(), self.entry_observer.clone())
+    }
+
+    /// Returns the state that the node's sessions share.
+    pub(crate) fn server_context(&self) -> ServerContext {
+        let context = ServerContext::new(self.node_settings.clone());
+        let context = context.with_rdb_file(self.rdb_file.clone());
+        context.limit_clients(self.client_capacity);
+        if let Some(allocator) = self.allocator {
+            context.memory.allocator.get_or_init(|| allocator);
+            context.set_memory_release(allocator.release);
         }
+        if let Some(log) = &self.log {
+            context.set_log(log.clone());
+        }
+        if let Some(targets) = &self.migrate_targets {
+            context.set_migrate_targets(targets.clone());
+        }
+        context
     }
 }
 

@@ -112,7 +112,7 @@ impl Member {
         let lifecycle = self.lifecycle.clone();
         let is_settled = move || lifecycle.has_caught_up();
         self.tasks.spawn(addresses::discover_peers(
-            self.config.options.membership.clone(),
+            self.config.membership.clone(),
             self.peers.clone(),
             is_settled,
         ));
@@ -123,8 +123,8 @@ impl Member {
         Some(Discovery {
             managed: self.config.managed.as_deref()?,
             peers: &self.peers,
-            membership: &self.config.options.membership,
-            address: &self.config.options.announce.peer,
+            membership: &self.config.membership,
+            address: &self.config.announce.peer,
             node: self,
         })
     }

@@ -151,7 +151,7 @@ impl Memory {
 
     /// The memory limit of this node. A simulated node has only its setting.
     fn limit(&self) -> Option<u64> {
-        let setting = self.config.options.process_memory_max;
+        let setting = self.config.process_memory_max;
         if self.config.is_simulated() {
             Some(setting).filter(|bytes| *bytes > 0)
         } else {

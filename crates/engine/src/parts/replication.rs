@@ -63,14 +63,13 @@ impl Replication {
         storage: &Arc<Storage>,
     ) -> Replication {
         let Common { config, clock, shared, peers, .. } = common;
-        let options = &config.options;
         let source =
             ReadIndexSource::new(raft.clone(), leader.clone(), shared.clone(), peers.clone(), clock.clone());
         let timeout = config.readiness_timeout();
-        let probe = LeaderProbe::new(source.clone(), batcher.clone(), options.staleness_max, timeout);
+        let probe = LeaderProbe::new(source.clone(), batcher.clone(), config.staleness_max, timeout);
         Replication {
             identity: peers.transport().identity(),
-            read_index: ReadIndexQueue::new(options.limits.hold, common.context.clone()),
+            read_index: ReadIndexQueue::new(config.limits.hold, common.context.clone()),
             source,
             probe: Arc::new(probe),
             progress: Progress::default(),
@@ -107,8 +106,8 @@ impl Replication {
             raft: raft.clone(),
             leader: leader.clone(),
             shared: shared.clone(),
-            heartbeat: self.config.options.heartbeat,
-            election: self.config.options.election,
+            heartbeat: self.config.heartbeat,
+            election: self.config.election,
         };
         tasks.spawn_critical_with("batches", |stop| forwarder.run(stop));
     }

@@ -169,7 +169,7 @@ impl LocalNode for Status {
             ready: health.is_ok(),
             trouble: Vec::from_iter(problems.into_iter().flatten()).join("; "),
             draining: self.lifecycle.departure() != Departure::Staying,
-            feature_level: self.config.options.feature_level,
+            feature_level: self.config.feature_level,
             pid: if self.config.is_simulated() { 0 } else { std::process::id() },
         }
     }
@@ -187,11 +187,11 @@ impl LocalNode for Status {
     }
 
     fn announced(&self) -> &Addresses {
-        &self.config.options.announce
+        &self.config.announce
     }
 
     fn listed_peers(&self) -> BTreeSet<u32> {
-        match &self.config.options.membership {
+        match &self.config.membership {
             Membership::Static { peers, .. } if self.config.managed.is_none() => {
                 peers.keys().copied().collect()
             }
@@ -204,7 +204,7 @@ impl LocalNode for Status {
     }
 
     fn feature_level(&self) -> u32 {
-        self.config.options.feature_level
+        self.config.feature_level
     }
 }
 

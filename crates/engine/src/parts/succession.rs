@@ -178,7 +178,7 @@ impl Succession {
             (Some(Hold::Forming(plan, _)), _) => plan.survivors.clone(),
             (_, survivor) => survivor.as_ref().map(|own| own.hosts.clone()).unwrap_or_default(),
         };
-        let own = addresses::advertised(&self.config.options.announce.peer).to_owned();
+        let own = addresses::advertised(&self.config.announce.peer).to_owned();
         let others =
             hosts.into_iter().filter(|(other, _)| *other != number).map(|(_, host)| host.addresses.peer);
         Standing {
@@ -279,7 +279,7 @@ impl Succession {
 
     /// Meets the nodes that the settings name, if this node has a cluster, and returns their addresses.
     pub(crate) async fn meet_configured(&self) -> Vec<String> {
-        let configured = match &self.config.options.membership {
+        let configured = match &self.config.membership {
             _ if self.identity().0 == 0 || Mutation::ServesBeforeMeeting.is_on() => Vec::new(),
             Membership::Static { number, peers } => peers
                 .iter()

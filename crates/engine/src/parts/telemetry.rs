@@ -117,7 +117,7 @@ impl Telemetry {
         let mut metrics = NodeMetrics {
             time_ms: self.time_ms(),
             report: self.status.report(),
-            election_ms: millis(self.config.options.election),
+            election_ms: millis(self.config.election),
             clocks_ahead_ms: self.status.clocks_ahead(),
             recent: latency.since(&earlier),
             latency,

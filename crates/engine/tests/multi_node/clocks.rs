@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_engine::admin::Call;
 use quorate_engine::clock::{SystemClock, WallClock};
-use quorate_engine::{Node, NodeConfig, NodeOptions};
+use quorate_engine::{Node, NodeConfig};
 use quorate_keyspace::Millis;
 
 use crate::site::{Site, all_serving, kill_all};
@@ -28,8 +28,8 @@ async fn start(site: &Site, number: u32, election: Duration, ahead_ms: i64) -> N
 }
 
 async fn start_with(site: &Site, number: u32, election: Duration, clock: SkewedClock) -> Node {
-    let options = NodeOptions { election, ..site.options(number) };
-    Node::start(NodeConfig { clock: Arc::new(clock), ..options.into() }).await.expect("a node")
+    let config = NodeConfig { election, clock: Arc::new(clock), ..site.config(number) };
+    Node::start(config).await.expect("a node")
 }
 
 #[tokio::test(flavor = "multi_thread")]

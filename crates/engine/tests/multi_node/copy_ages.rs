@@ -19,7 +19,7 @@ async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_loses_its_quorum_does_not_count_the_time_in_which_it_led() {
-    let mut nodes = cluster("copy-ages", |options| options).await;
+    let mut nodes = cluster("copy-ages", |config| config).await;
     let (node, leader) = (nodes.remove(0), |node: &quorate_engine::Node| node.report().leader);
     until("it follows, and has the leader's ages", async || {
         let _ = node.admin(Call::Transfer { to: Some(2) }).await;

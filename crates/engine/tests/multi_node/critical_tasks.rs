@@ -54,7 +54,7 @@ async fn leader(nodes: &Nodes) -> u32 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_fails_if_any_critical_task_exits_and_the_others_keep_serving() {
     let site = Site::new("critical-tasks");
-    let start = async |number| Node::start(site.options(number).into()).await.expect("a node");
+    let start = async |number| Node::start(site.config(number)).await.expect("a node");
     let mut nodes = Nodes::new();
     for number in 1..=3 {
         nodes.insert(number, start(number).await);
@@ -99,7 +99,7 @@ async fn a_leader_fails_if_any_critical_task_exits_and_the_others_keep_serving()
 async fn debug_panic_accepts_the_task_names_of_earlier_releases() {
     let mut nodes = Vec::new();
     for name in ["task-names-1", "task-names-2"] {
-        nodes.extend(within("they serve", cluster(name, |options| options)).await);
+        nodes.extend(within("they serve", cluster(name, |config| config)).await);
     }
     for (node, task) in nodes.iter().zip(["barriers", "contact", "silent waiters", "uses", "waiting clients"])
     {

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use quorate_engine::NodeOptions;
+use quorate_engine::NodeConfig;
 use quorate_engine::session::ReadMode;
 
 use crate::site::{cluster, kill_all};
 
 /// Runs each read on another node than the write, right after the key `k` has expired.
 async fn every_node_finds_it_gone(name: &str, read_mode: ReadMode) {
-    let nodes = cluster(name, |options| NodeOptions { read_mode, ..options }).await;
+    let nodes = cluster(name, |config| NodeConfig { read_mode, ..config }).await;
     let reads = [
         ("GET k", "Null"),
         ("EXISTS k", "Integer(0)"),

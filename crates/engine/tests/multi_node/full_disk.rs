@@ -16,12 +16,12 @@ async fn a_node_whose_disk_is_too_full_for_a_vote_can_be_stopped() {
     let site = Site::new("full disk");
     let mut nodes = BTreeMap::new();
     for number in 1..=3 {
-        let mut options = site.options(number);
-        options.drain_max = Duration::from_millis(100);
+        let mut config = site.config(number);
+        config.drain_max = Duration::from_millis(100);
         if number == SLOW_NODE {
-            options.election *= 4;
+            config.election *= 4;
         }
-        nodes.insert(u64::from(number), in_memory(options, number).await);
+        nodes.insert(u64::from(number), in_memory(config, number).await);
     }
     for (node, _) in nodes.values() {
         node.serving().await.expect("it serves");

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_engine::admin::Call;
 use quorate_engine::session::{Backend, ReadMode};
-use quorate_engine::{Membership, Node, NodeOptions};
+use quorate_engine::{Membership, Node, NodeConfig};
 use quorate_resp::Value;
 
 use crate::site::{Site, cluster, in_memory, kill_all};
@@ -19,7 +19,7 @@ fn last_entry(nodes: &[Node]) -> Option<u64> {
 async fn local_reads_are_served_long_after_the_last_entry_but_not_without_a_quorum() {
     let (read_mode, election, staleness_max) = (ReadMode::Local, Duration::from_secs(2), STALENESS_MAX);
     let mut nodes =
-        cluster("idle", |options| NodeOptions { read_mode, election, staleness_max, ..options }).await;
+        cluster("idle", |config| NodeConfig { read_mode, election, staleness_max, ..config }).await;
     nodes[0].client().set("key", "value").await.expect("it is set");
 
     // Startup, or an election on a busy machine, adds entries. Start over if so.
@@ -60,11 +60,11 @@ async fn local_reads_are_served_long_after_the_last_entry_but_not_without_a_quor
 
 /// A cluster of one.
 async fn single_node(name: &str) -> Node {
-    let mut options = Site::new(name).options(1);
-    if let Membership::Static { peers, .. } = &mut options.membership {
+    let mut config = Site::new(name).config(1);
+    if let Membership::Static { peers, .. } = &mut config.membership {
         peers.retain(|number, _| *number == 1);
     }
-    let (node, _) = in_memory(options, 1).await;
+    let (node, _) = in_memory(config, 1).await;
     node.serving().await.expect("it serves");
     node
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_engine::session::{Backend, ReadMode};
-use quorate_engine::{Node, NodeOptions};
+use quorate_engine::{Node, NodeConfig};
 
 use crate::site::{cluster, kill_all};
 
@@ -40,7 +40,7 @@ async fn read_ahead_of_a_pending_entry(follower: &Node) {
 
 /// `other` followed by a key is a write to that key, and `own` appends to `k`.
 async fn stays_local_and_sees_its_key(name: &str, policy: &str, other: &[&str], own: &[&str]) {
-    let nodes = cluster(name, |options| NodeOptions { read_mode: ReadMode::Lease, ..options }).await;
+    let nodes = cluster(name, |config| NodeConfig { read_mode: ReadMode::Lease, ..config }).await;
     nodes[0].client().execute(&["CONFIG", "SET", "maxmemory-policy", policy]).await.expect("it is set");
     nodes[0].client().execute(&["SET", "k", "x"]).await.expect("it is set");
     let leads = |node: &&Node| node.facts().leader == Some(node.facts().node);

@@ -14,12 +14,12 @@ const ENTRIES: u64 = 16;
 const OLD_LEVEL: u32 = 4;
 
 async fn start(site: &Site, number: u32, feature_level: u32) -> Node {
-    let mut options = site.options(number);
-    options.feature_level = feature_level;
+    let mut config = site.config(number);
+    config.feature_level = feature_level;
     // Slower than in production: tests share a small machine.
-    options.heartbeat = Duration::from_millis(100);
-    options.election = Duration::from_millis(1500);
-    Node::start(options.into()).await.expect("a node")
+    config.heartbeat = Duration::from_millis(100);
+    config.election = Duration::from_millis(1500);
+    Node::start(config).await.expect("a node")
 }
 
 async fn write_slowly(node: &Node) {
@@ -50,7 +50,7 @@ async fn a_new_cluster_has_its_level_before_it_serves() {
     let site = Site::new("first-level");
     let mut nodes = Vec::new();
     for number in 1..=3 {
-        nodes.push(in_memory(site.options(number), number).await.0);
+        nodes.push(in_memory(site.config(number), number).await.0);
     }
     for node in &nodes {
         node.serving().await.expect("it serves");

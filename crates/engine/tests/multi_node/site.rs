@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_engine::{Membership, Node, NodeConfig, NodeOptions};
+use quorate_engine::{Membership, Node, NodeConfig};
 use quorate_storage::disk::sim::SimDisk;
 use quorate_testkit::process::free_ports;
 
@@ -22,28 +22,28 @@ impl Site {
         Site { dir, peers: (1..).zip(free_ports(3).iter().map(ToString::to_string)).collect() }
     }
 
-    /// The options of one node, small enough for a test.
-    pub(crate) fn options(&self, number: u32) -> NodeOptions {
+    /// The configuration of one node, small enough for a test.
+    pub(crate) fn config(&self, number: u32) -> NodeConfig {
         let membership = Membership::Static { number, peers: self.peers.clone() };
         let dir = self.dir.join(number.to_string());
-        let mut options = NodeOptions::new(dir, membership, self.peers[&number].clone());
-        options.segment_bytes = 1 << 20;
-        options
+        let mut config = NodeConfig::new(dir, membership, self.peers[&number].clone());
+        config.segment_bytes = 1 << 20;
+        config
     }
 }
 
 /// Starts a node on a disk in memory.
-pub(crate) async fn in_memory(options: NodeOptions, seed: u32) -> (Node, SimDisk) {
+pub(crate) async fn in_memory(config: NodeConfig, seed: u32) -> (Node, SimDisk) {
     let disk = SimDisk::new(seed.into());
-    let config = NodeConfig { disk: Some(Arc::new(disk.clone())), ..options.into() };
+    let config = NodeConfig { disk: Some(Arc::new(disk.clone())), ..config };
     (Node::start(config).await.expect("a node"), disk)
 }
 
 /// Starts three nodes on disks in memory, and waits until they serve.
-pub(crate) async fn cluster(name: &str, configure: impl Fn(NodeOptions) -> NodeOptions) -> Vec<Node> {
+pub(crate) async fn cluster(name: &str, configure: impl Fn(NodeConfig) -> NodeConfig) -> Vec<Node> {
     let (site, mut nodes) = (Site::new(name), Vec::new());
     for number in 1..=3 {
-        nodes.push(in_memory(configure(site.options(number)), number).await.0);
+        nodes.push(in_memory(configure(site.config(number)), number).await.0);
     }
     all_serving(&nodes).await;
     nodes

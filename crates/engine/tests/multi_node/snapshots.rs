@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_engine::NodeOptions;
+use quorate_engine::NodeConfig;
 use quorate_engine::session::Backend;
 
 use crate::site::{cluster, kill_all};
@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_whose_snapshots_are_due_together_take_them_one_after_the_other() {
     let nodes =
-        cluster("snapshot-turns", |options| NodeOptions { snapshot_log_bytes: 1 << 20, ..options }).await;
+        cluster("snapshot-turns", |config| NodeConfig { snapshot_log_bytes: 1 << 20, ..config }).await;
     let client = nodes[0].client();
     // How many nodes have a snapshot, at each moment.
     let mut counts = BTreeSet::new();

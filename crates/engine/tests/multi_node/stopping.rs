@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::NodeOptions;
+use quorate_engine::NodeConfig;
 use quorate_engine::admin::Call;
 use tokio::time::Instant;
 
@@ -13,7 +13,7 @@ const ELECTION: Duration = Duration::from_millis(2500);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_leader_does_not_wait_for_a_stopped_successor() {
-    let mut nodes = cluster("stopping", |options| NodeOptions { election: ELECTION, ..options }).await;
+    let mut nodes = cluster("stopping", |config| NodeConfig { election: ELECTION, ..config }).await;
     let leader = nodes[0].report().leader;
     nodes.sort_by_key(|node| node.id().map(|id| id.0) == leader);
     let began = Instant::now();
@@ -23,7 +23,7 @@ async fn the_last_leader_does_not_wait_for_a_stopped_successor() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_demoted_leader_transfers_leadership_first_whichever_node_gets_the_request() {
-    let nodes = cluster("demoted", |options| options).await;
+    let nodes = cluster("demoted", |config| config).await;
     for is_sent_to_leader in [false, true] {
         let leader = nodes[0].report().leader.expect("a node that serves knows its leader");
         let is_receiver =

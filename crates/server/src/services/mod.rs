@@ -147,7 +147,7 @@ pub async fn start(
     config.archive = archive.clone().map(|archive| Arc::new(History(archive)) as _);
     config.declared = files.declared.shared();
     if let Some(file) = &files.voters {
-        config.options.membership = file.membership(options).unwrap_or(config.options.membership);
+        config.membership = file.membership(options).unwrap_or(config.membership);
         config.managed = Some(file.node_extension(options));
     }
     let net = config.net.clone();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_engine::clock::WallClock;
-use quorate_engine::{Membership, NodeConfig, NodeOptions};
+use quorate_engine::{Membership, NodeConfig};
 use quorate_keyspace::Millis;
 use quorate_raft::Net;
 use quorate_raft::transport::{Connection, Listener};
@@ -42,11 +42,11 @@ pub(crate) struct Quotas {
 }
 
 /// Returns options that make much happen in little time: small segments, early snapshots, a short log.
-pub(crate) fn options(number: u32, nodes: u32, quotas: Quotas) -> NodeOptions {
+pub(crate) fn options(number: u32, nodes: u32, quotas: Quotas) -> NodeConfig {
     let address = |number| format!("{}:{PEER_PORT}", host(number));
     let peers = (1..=nodes).map(|number| (number, address(number))).collect();
     let mut options =
-        NodeOptions::new("", Membership::Static { number, peers }, format!("0.0.0.0:{PEER_PORT}"));
+        NodeConfig::new("", Membership::Static { number, peers }, format!("0.0.0.0:{PEER_PORT}"));
     options.announce.peer = address(number);
     options.segment_bytes = 16 << 10;
     // With a quota these keep their defaults, which exceed the volume.
@@ -62,7 +62,7 @@ pub(crate) fn options(number: u32, nodes: u32, quotas: Quotas) -> NodeOptions {
 
 /// Returns the configuration for one start of a node.
 pub(crate) fn config(
-    options: NodeOptions,
+    options: NodeConfig,
     disk: &SimDisk,
     clock: SkewedClock,
     seeds: &Arc<Seeds>,
@@ -76,7 +76,7 @@ pub(crate) fn config(
         disk: Some(Arc::new(disk.clone())),
         executor: Executor::Later(pace),
         seeds: Arc::new(move || seeds.draw()),
-        ..options.into()
+        ..options
     }
 }
 

@@ -112,7 +112,7 @@ impl Shape {
 
     fn fits_log(self, node: &Node) -> bool {
         let node = &node.inner.common;
-        let limits = &node.config.options.limits;
+        let limits = &node.config.limits;
         // A small disk rejects only groups that are larger than a batch.
         let bytes_max = limits.group_bytes_max.min(limits.batch_bytes_max);
         self.bytes + self.requests * REQUEST_OVERHEAD_BYTES <= bytes_max

@@ -353,11 +353,11 @@ impl Bootstrap {
         let through = Vec::from_iter(
             replies.filter(|(_, reply)| is_successor(reply)).map(|(address, _)| address.clone()),
         );
-        let options = &self.config.options;
+        let config = &self.config;
         let newcomer = Newcomer {
             membership: &Membership::Join { through: through.clone(), number: Some(own.number) },
-            addresses: &options.announce,
-            feature_level: options.feature_level,
+            addresses: &config.announce,
+            feature_level: config.feature_level,
             requested: None,
         };
         let mut report =

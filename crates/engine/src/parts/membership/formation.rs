@@ -12,7 +12,7 @@ use crate::replication::peers::{Discovered, Form, cluster_id};
 
 impl Member {
     fn number(&self) -> Option<u32> {
-        match &self.config.options.membership {
+        match &self.config.membership {
             Membership::Static { number, .. } => Some(*number),
             Membership::Join { number, .. } => *number,
         }
@@ -26,7 +26,7 @@ impl Member {
             // The first entry of every log is a membership, but Raft reports it only shortly after reading the log.
             Some(replication) => (storage.has_log() || !replication.raft().members().nodes.is_empty(), false),
             None => {
-                let may_have_cluster = match &config.options.membership {
+                let may_have_cluster = match &config.membership {
                     Membership::Static { number, peers: all } => {
                         former_cluster::is_listening(*number, all, peers)
                             || !former_cluster::members(*number, all, peers).is_empty()
@@ -38,7 +38,7 @@ impl Member {
         };
         let cluster = (identity.cluster != 0).then(|| format!("{:032x}", identity.cluster));
         // Read last: the status is set before the node stops being undecided, and before it has an identity.
-        let (restore, addresses) = (peers.restore_status(), config.options.announce.clone());
+        let (restore, addresses) = (peers.restore_status(), config.announce.clone());
         Discovered { number: self.number(), cluster, formed, undecided, addresses, restore }
     }
 

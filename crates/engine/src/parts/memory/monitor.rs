@@ -75,7 +75,7 @@ impl Monitor {
 
     /// Publishes the measurements and the memory pressure. Returns the tightest limit.
     fn measure(&mut self, part: &Memory) -> u64 {
-        let (context, setting) = (&part.context, part.config.options.process_memory_max);
+        let (context, setting) = (&part.context, part.config.process_memory_max);
         let (memory, measured) = (&context.memory, &context.memory.measured);
         let was_loading = part.shared.is_loading();
         let mut usage = memory::tightest_usage(setting);

@@ -42,7 +42,7 @@ impl Replication {
     /// Waits until the applied entry at `index` is on a majority of disks. Returns `false` after `hold-max`, or if Raft
     /// has stopped.
     pub(crate) async fn wait_on_disks(&self, index: u64) -> bool {
-        let timeout = self.config.options.limits.hold;
+        let timeout = self.config.limits.hold;
         // Boxed, because the future of every write contains this one and seldom waits.
         let wait = || Box::pin(tokio::time::timeout(timeout, self.raft.wait_durable_commit(index)));
         let is_on_disks = self.is_on_disks(index) || wait().await.unwrap_or(false);

@@ -144,7 +144,7 @@ impl Replication {
 
     fn check_staleness(&self) -> Result<Millis, Failure> {
         let leadership = *self.raft.leadership().borrow();
-        let bound = self.config.options.staleness_max;
+        let bound = self.config.staleness_max;
         let has_leader = leadership.leader_is_me
             || leadership.leader.is_some_and(|leader| self.peers.replied_within(leader, bound));
         let state_time = self.shared.clock();

@@ -13,13 +13,13 @@ const PORT: SettingId = SettingId::of("port");
 
 impl Status {
     pub(crate) fn facts(&self) -> NodeFacts {
-        let options = &self.config.options;
+        let config = &self.config;
         let uptime = self.lifecycle.uptime();
         let run_id = self.lifecycle.run_id().to_owned();
         let port = self.context.node_settings.number(PORT);
         let resp_port = u16::try_from(port).unwrap_or(0);
         let Some(replication) = self.replication.get() else {
-            let show_roles = options.show_roles;
+            let show_roles = config.show_roles;
             return NodeFacts { run_id, uptime, resp_port, show_roles, ..NodeFacts::default() };
         };
         let metrics = replication.raft().metrics();
@@ -60,7 +60,7 @@ impl Status {
             node: replication.identity().node.0,
             run_id,
             role: Some(role),
-            show_roles: options.show_roles,
+            show_roles: config.show_roles,
             leader,
             last_leader,
             in_touch: replication.has_quorum(),
@@ -78,7 +78,7 @@ impl Status {
             snapshots: metrics.snapshots.written,
             resp_port,
             uptime,
-            config_file: options.config_file.clone(),
+            config_file: config.config_file.clone(),
             expired_keys: self.shared.expired(),
             evicted_keys: self.shared.evicted(),
         }

@@ -34,7 +34,7 @@ impl Status {
 
     async fn watch_outages(&self) {
         let (clients, outage) = (&self.context.clients, &self.context.outage);
-        let hold = self.config.options.limits.hold;
+        let hold = self.config.limits.hold;
         // A fault takes the readiness timeout to show.
         let enforcement_delay = hold.saturating_sub(self.config.readiness_timeout()).max(ANNOUNCEMENT_DELAY);
         let mut rounds = self.peers.transport().ticker().every(CHECK_INTERVAL);
@@ -95,8 +95,7 @@ impl Status {
     }
 
     fn slow_down_retries(&self, enforced_for: Duration) {
-        *self.context.outage.backoff.lock() =
-            (enforced_for / BACKOFF_DIVISOR).min(self.config.options.limits.hold);
+        *self.context.outage.backoff.lock() = (enforced_for / BACKOFF_DIVISOR).min(self.config.limits.hold);
         if enforced_for >= IDLE_TIMEOUT {
             self.context.clients.disconnect_idle(IDLE_TIMEOUT);
         }

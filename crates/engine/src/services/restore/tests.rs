@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::cluster::tests::free_addresses;
 use crate::replication::peers::{FORM, Form};
-use crate::{Node, NodeConfig, NodeOptions, Phase};
+use crate::{Node, NodeConfig, Phase};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -36,9 +36,8 @@ impl Site {
 
     async fn start(&self, number: u32, restore: Option<RestoreSource>) -> Node {
         let membership = Membership::Static { number, peers: self.peers.clone() };
-        let mut options = NodeOptions::new(self.data(number), membership, &self.peers[&number]);
-        options.segment_bytes = 1 << 20;
-        Node::start(NodeConfig { restore, ..options.into() }).await.expect("a node")
+        let config = NodeConfig::new(self.data(number), membership, &self.peers[&number]);
+        Node::start(NodeConfig { restore, segment_bytes: 1 << 20, ..config }).await.expect("a node")
     }
 }
 
@@ -60,7 +59,7 @@ async fn check_restored(nodes: [Node; 3]) -> Lineage {
             .expect("in time");
         assert_eq!(node.inner.common.shared.read_async(|replicated| replicated.state.users.len()).await, 2);
         assert_eq!(node.lineage(), Some(lineage));
-        assert!(!node.inner.common.config.options.data_dir.join("restore").exists());
+        assert!(!node.inner.common.config.data_dir.join("restore").exists());
     }
     for node in nodes {
         node.kill().await;

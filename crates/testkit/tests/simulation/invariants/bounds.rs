@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use quorate_engine::NodeOptions;
+use quorate_engine::NodeConfig;
 use quorate_engine::admin::NodeReport;
 
 use super::Sample;
@@ -12,7 +12,7 @@ use crate::world::{self, Quotas};
 /// Slack in the log's size: a snapshot starts at most once a second, and takes a while on a slow disk.
 const LOG_BYTES_SLACK: u64 = 512 << 10;
 
-static OPTIONS: LazyLock<NodeOptions> = LazyLock::new(|| world::options(1, 1, Quotas::default()));
+static OPTIONS: LazyLock<NodeConfig> = LazyLock::new(|| world::options(1, 1, Quotas::default()));
 
 /// A node that exceeds its memory quota is killed, and so are all others, as they apply the same entry.
 pub(super) fn check_memory(number: u32, report: &NodeReport, quotas: Quotas) -> Result<(), String> {

@@ -120,7 +120,7 @@ impl Site {
         files: Arc<dyn FileSystem>,
         mut config: NodeConfig,
     ) -> Result<Services, String> {
-        let options = ServeOptions { snapshot_log_bytes: config.options.snapshot_log_bytes, ..options };
+        let options = ServeOptions { snapshot_log_bytes: config.snapshot_log_bytes, ..options };
         let identity = config.disk.as_ref().and_then(|disk| Identity::load(disk.as_ref()).ok().flatten());
         let has_data = identity.is_some_and(|identity| identity.cluster_id.is_some());
         let environment = Environment {

@@ -116,8 +116,7 @@ impl Host {
             let mut config = world::config(options, &disk, clock, &seeds, pace, SimNet::default());
             config.grows = is_single.load(Ordering::Relaxed);
             if config.grows || backup.lock().is_some() {
-                config.options.membership =
-                    Membership::Static { number, peers: [(number, address(number))].into() };
+                config.membership = Membership::Static { number, peers: [(number, address(number))].into() };
             }
             if let Some((file, parent)) = backup.lock().clone() {
                 config.restore = Some(Arc::new(move |stage, _| {
