@@ -36,6 +36,7 @@ pub use self::node::client::{
     SubscriptionError, ToArgs, ToCommands, Watch,
 };
 pub use self::node::formats::FORMATS;
+pub use self::node::in_process::{ExecuteError, STOPPED};
 pub use self::node::{LogStats, Node};
 pub use self::parts::config::{Membership, belongs_to_cluster};
 pub use self::parts::{

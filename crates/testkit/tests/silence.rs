@@ -61,10 +61,9 @@ impl Replies {
 
 /// A client that repeats one request.
 async fn repeat_request(node: Node, number: u32, kind: &'static str, replies: Arc<Mutex<Replies>>) {
-    let client = node.client();
     let request: &[&[u8]] = if kind == "write" { &[b"INCR", b"counter"] } else { &[b"GET", b"counter"] };
     loop {
-        match client.execute(request).await {
+        match node.execute(request).await {
             Ok(_) => replies.lock().record(number, kind),
             Err(error) => replies.lock().errors.push(format!("{kind} on node {number}: {error}")),
         }

@@ -116,14 +116,7 @@ impl std::fmt::Debug for Client {
 impl Node {
     /// Returns an in-process client of this node.
     pub fn client(&self) -> Client {
-        // Released applications rely on linearizable reads, even on a node whose default is `local`.
-        let read_mode = self.read_mode();
-        self.client_with(if read_mode == ReadMode::Local { ReadMode::Index } else { read_mode })
-    }
-
-    /// Returns an in-process client that starts in this read mode.
-    pub fn client_with(&self, read_mode: ReadMode) -> Client {
-        Client { connection: Connection::new(Arc::new(self.clone()), read_mode) }
+        Client { connection: Connection::new(Arc::new(self.clone()), self.linearizable_read_mode()) }
     }
 }
 

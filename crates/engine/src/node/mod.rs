@@ -8,6 +8,7 @@ mod diagnostics;
 mod embedded;
 pub(crate) mod formats;
 mod handle;
+pub(crate) mod in_process;
 mod inner;
 mod log_access;
 mod monitoring;

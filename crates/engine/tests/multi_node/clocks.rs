@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_engine::admin::Call;
 use quorate_engine::clock::{SystemClock, WallClock};
-use quorate_engine::{Node, NodeConfig};
+use quorate_engine::{Node, NodeConfig, Value};
 use quorate_keyspace::Millis;
 
 use crate::site::{Site, all_serving, kill_all};
@@ -41,7 +41,7 @@ async fn a_leader_whose_clock_is_ahead_after_a_full_restart_expires_nothing() {
         nodes.push(start(&site, number, late, 0).await);
     }
     all_serving(&nodes).await;
-    let set = nodes[0].client().set_for("key", "value", Duration::from_secs(3600)).await;
+    let set = nodes[0].execute(&["SET", "key", "value", "EX", "3600"]).await;
     set.expect("it is set");
     // The last leader is the first to campaign after a restart.
     while nodes[0].status().await.leader != Some(1) {
@@ -60,7 +60,7 @@ async fn a_leader_whose_clock_is_ahead_after_a_full_restart_expires_nothing() {
     }
     for node in &nodes {
         node.serving().await.expect("it serves");
-        assert_eq!(node.client().get("key").await, Ok(Some("value".into())));
+        assert_eq!(node.execute(&["GET", "key"]).await, Ok(Value::Bulk("value".into())));
     }
     kill_all(nodes).await;
 }
@@ -74,7 +74,7 @@ async fn keys_expire_during_a_full_outage() {
         nodes.push(start(&site, number, election, 0).await);
     }
     all_serving(&nodes).await;
-    nodes[0].client().set_for("key", "value", Duration::from_secs(3600)).await.expect("it is set");
+    nodes[0].execute(&["SET", "key", "value", "EX", "3600"]).await.expect("it is set");
     while nodes[0].status().await.leader != Some(1) {
         let _ = nodes[0].admin(Call::Transfer { to: Some(1) }).await;
     }
@@ -85,7 +85,7 @@ async fn keys_expire_during_a_full_outage() {
     }
     for node in &nodes {
         node.serving().await.expect("it serves");
-        assert_eq!(node.client().get("key").await, Ok(None));
+        assert_eq!(node.execute(&["GET", "key"]).await, Ok(Value::Null));
     }
     kill_all(nodes).await;
 }
@@ -104,9 +104,9 @@ async fn cluster(name: &str, clocks: [SkewedClock; 3]) -> Vec<Node> {
 /// Sets a key with this TTL, and returns how long it takes to expire.
 async fn time_to_expire(nodes: &[Node], time: Duration, meanwhile: impl AsyncFn()) -> Duration {
     let began = Instant::now();
-    nodes[0].client().set_for("lock", "mine", time).await.expect("it is set");
+    nodes[0].execute(&["SET", "lock", "mine", "PX", &time.as_millis().to_string()]).await.expect("it is set");
     let expired = async {
-        while nodes[1].client().get("lock").await != Ok(None) {
+        while nodes[1].execute(&["GET", "lock"]).await != Ok(Value::Null) {
             meanwhile().await;
         }
     };
@@ -135,9 +135,8 @@ async fn time_advances_with_one_node_down_and_the_clock_of_another_a_day_behind(
     let mut nodes = cluster("behind", [SkewedClock::default(), behind, SkewedClock::default()]).await;
     nodes.pop().expect("three nodes").kill().await;
     // A blocked client times out too.
-    let client = nodes[0].client();
-    let wait = client.blpop(&["nothing"], Some(Duration::from_secs(1)));
-    assert_eq!(tokio::time::timeout(Duration::from_secs(60), wait).await, Ok(Ok(None)));
+    let wait = nodes[0].execute(&["BLPOP", "nothing", "1"]);
+    assert_eq!(tokio::time::timeout(Duration::from_secs(60), wait).await, Ok(Ok(Value::Null)));
     let lived = time_to_expire(&nodes, Duration::from_secs(1), async || tokio::task::yield_now().await).await;
     assert!(lived >= Duration::from_millis(900), "a lock of 1 s ended after {lived:?}");
     for observer in &nodes {

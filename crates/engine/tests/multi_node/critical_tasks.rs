@@ -82,7 +82,7 @@ async fn a_leader_fails_if_any_critical_task_exits_and_the_others_keep_serving()
         let failed = within(&format!("the node fails without {task}"), failed).await.expect(task).clone();
         assert!(node.serving().await.is_err(), "{task}: {failed:?}");
         for other in nodes.values() {
-            other.client().set("task", task).await.expect(task);
+            other.execute(&["SET", "task", task]).await.expect(task);
         }
         within(&format!("the node stops without {task}"), node.stop()).await;
         let again = start(number).await;

@@ -22,11 +22,10 @@ async fn every_node_finds_it_gone(name: &str, read_mode: ReadMode) {
     let time = Duration::from_millis(3);
     for round in 0..10 {
         for (i, (line, expected)) in reads.iter().enumerate() {
-            let (writer, reader) =
-                (nodes[(i + round) % 3].client(), nodes[(i + round + 1 + round % 2) % 3].client());
+            let (writer, reader) = (&nodes[(i + round) % 3], &nodes[(i + round + 1 + round % 2) % 3]);
             // Another key expires at almost the same time.
             for key in ["k", "other"] {
-                writer.set_for(key, "value", time).await.expect("it is set");
+                writer.execute(&["SET", key, "value", "PX", "3"]).await.expect("it is set");
             }
             writer.execute(&["HSET", "h", "field", "value"]).await.expect("it is set");
             writer.execute(&["HPEXPIRE", "h", "3", "FIELDS", "1", "field"]).await.expect("it will expire");

@@ -34,7 +34,7 @@ async fn a_node_whose_disk_is_too_full_for_a_vote_can_be_stopped() {
     disk.set_capacity(Some(disk.used_bytes()));
     let value = vec![7; 64 << 10];
     while full.report().trouble != "the disk is full" {
-        leader.client().set("key", &value).await.expect("the others have free space");
+        leader.execute(&[&b"SET"[..], b"key", value.as_ref()]).await.expect("the others have free space");
     }
     // The other one requests a vote, which cannot be written: as on a copy-on-write file system, overwrites fail too.
     for skip in 0..5000 {

@@ -20,7 +20,7 @@ async fn local_reads_are_served_long_after_the_last_entry_but_not_without_a_quor
     let (read_mode, election, staleness_max) = (ReadMode::Local, Duration::from_secs(2), STALENESS_MAX);
     let mut nodes =
         cluster("idle", |config| NodeConfig { read_mode, election, staleness_max, ..config }).await;
-    nodes[0].client().set("key", "value").await.expect("it is set");
+    nodes[0].execute(&["SET", "key", "value"]).await.expect("it is set");
 
     // Startup, or an election on a busy machine, adds entries. Start over if so.
     let idle = async {
@@ -29,7 +29,7 @@ async fn local_reads_are_served_long_after_the_last_entry_but_not_without_a_quor
             let is_long = still.1.elapsed() > STALENESS_MAX * 3 / 2;
             let mut served = 0;
             for node in &nodes {
-                served += usize::from(node.client().get("key").await == Ok(Some("value".into())));
+                served += usize::from(node.execute(&["GET", "key"]).await == Ok(Value::Bulk("value".into())));
             }
             if last_entry(&nodes) != still.0 {
                 still = (last_entry(&nodes), Instant::now());
@@ -47,14 +47,14 @@ async fn local_reads_are_served_long_after_the_last_entry_but_not_without_a_quor
     kill_all(nodes).await;
     let refused = async {
         loop {
-            match leader.client().get("key").await {
+            match leader.execute(&["GET", "key"]).await {
                 Ok(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                 Err(error) => return error,
             }
         }
     };
     let refused = tokio::time::timeout(Duration::from_secs(50), refused).await.expect("it notices");
-    assert_eq!(refused.code(), Some("CLUSTERDOWN"));
+    assert!(refused.to_string().starts_with("CLUSTERDOWN "), "{refused}");
     leader.kill().await;
 }
 
@@ -74,9 +74,9 @@ async fn eviction_continues_without_writes() {
     let node = single_node("evicting").await;
     let keys = (0..5_000).flat_map(|key| [format!("key:{key}"), "value".to_owned()]);
     let fill: Vec<String> = std::iter::once("MSET".to_owned()).chain(keys).collect();
-    node.client().execute(&fill).await.expect("they are set");
+    node.execute(&fill).await.expect("they are set");
     let limit = ["CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", "1060000"];
-    node.client().execute(&limit).await.expect("it is set");
+    node.execute(&limit).await.expect("it is set");
     let evicted = async {
         while node.report().keys > 1_000 {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -94,7 +94,7 @@ async fn a_snapshot_has_the_time_of_its_request() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     node.admin(Call::Snapshot { node: None }).await.expect("a snapshot");
-    let Ok(Value::Integer(saved)) = node.client().execute(&["LASTSAVE"]).await else { panic!("a time") };
+    let Ok(Value::Integer(saved)) = node.execute(&["LASTSAVE"]).await else { panic!("a time") };
     assert!(saved >= (requested - 500) / 1_000, "{saved} s is before {requested} ms");
     node.kill().await;
 }

@@ -12,18 +12,16 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Repeats a write until dropped.
 async fn keep_writing(node: &Node, request: Vec<&str>) {
-    let client = node.client();
     loop {
-        client.execute(&request).await.expect("a reply");
+        node.execute(&request).await.expect("a reply");
     }
 }
 
 /// Returns once a read was local although an entry was pending from before it began until after it ended.
 async fn read_ahead_of_a_pending_entry(follower: &Node) {
-    let client = follower.client();
     loop {
         let (before, received) = (follower.metrics(), follower.facts().last_log);
-        let reply = client.execute(&["STRLEN", "k"]).await.expect("a reply");
+        let reply = follower.execute(&["STRLEN", "k"]).await.expect("a reply");
         let (is_pending, after) = (follower.applied() < received, follower.metrics());
         assert_eq!(format!("{reply:?}"), "Integer(1)");
         let (local, fallback) = (
@@ -41,17 +39,16 @@ async fn read_ahead_of_a_pending_entry(follower: &Node) {
 /// `other` followed by a key is a write to that key, and `own` appends to `k`.
 async fn stays_local_and_sees_its_key(name: &str, policy: &str, other: &[&str], own: &[&str]) {
     let nodes = cluster(name, |config| NodeConfig { read_mode: ReadMode::Lease, ..config }).await;
-    nodes[0].client().execute(&["CONFIG", "SET", "maxmemory-policy", policy]).await.expect("it is set");
-    nodes[0].client().execute(&["SET", "k", "x"]).await.expect("it is set");
+    nodes[0].execute(&["CONFIG", "SET", "maxmemory-policy", policy]).await.expect("it is set");
+    nodes[0].execute(&["SET", "k", "x"]).await.expect("it is set");
     let leads = |node: &&Node| node.facts().leader == Some(node.facts().node);
     let leader = nodes.iter().find(leads).unwrap_or(&nodes[0]);
     let follower = nodes.iter().find(|node| !leads(node)).expect("a follower");
     let reads = async {
         read_ahead_of_a_pending_entry(follower).await;
-        let (writer, reader) = (leader.client(), follower.client());
         for _ in 0..100 {
-            let written = writer.execute(own).await.expect("a reply");
-            let read = reader.execute(&["STRLEN", "k"]).await.expect("a reply");
+            let written = leader.execute(own).await.expect("a reply");
+            let read = follower.execute(&["STRLEN", "k"]).await.expect("a reply");
             assert_eq!(format!("{read:?}"), format!("{written:?}"));
         }
     };

@@ -23,7 +23,7 @@ async fn start(site: &Site, number: u32, feature_level: u32) -> Node {
 }
 
 async fn write_slowly(node: &Node) {
-    node.client().set("key", "value").await.expect("it is set");
+    node.execute(&["SET", "key", "value"]).await.expect("it is set");
     tokio::time::sleep(Duration::from_millis(250)).await;
 }
 
@@ -37,12 +37,11 @@ async fn levels(nodes: &[&Node]) -> Vec<u32> {
 
 /// Checks the reported version of Redis, and that its features are available exactly with it.
 async fn check_redis_version(node: &Node, is_7_4: bool) {
-    let client = node.client();
-    let info = client.execute(&["INFO", "server"]).await.expect("a reply");
+    let info = node.execute(&["INFO", "server"]).await.expect("a reply");
     let version = if is_7_4 { "redis_version:7.4.0" } else { "redis_version:7.2.4" };
     assert!(info.as_str().is_some_and(|info| info.contains(version)), "{info:?}");
-    assert_eq!(client.execute(&["CLIENT", "KILL", "MAXAGE", "3600"]).await.is_ok(), is_7_4);
-    assert_eq!(client.execute(&["CONFIG", "SET", "databases", "32"]).await.is_ok(), is_7_4);
+    assert_eq!(node.execute(&["CLIENT", "KILL", "MAXAGE", "3600"]).await.is_ok(), is_7_4);
+    assert_eq!(node.execute(&["CONFIG", "SET", "databases", "32"]).await.is_ok(), is_7_4);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,7 +14,6 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 async fn nodes_whose_snapshots_are_due_together_take_them_one_after_the_other() {
     let nodes =
         cluster("snapshot-turns", |config| NodeConfig { snapshot_log_bytes: 1 << 20, ..config }).await;
-    let client = nodes[0].client();
     // How many nodes have a snapshot, at each moment.
     let mut counts = BTreeSet::new();
     let observing = async {
@@ -23,8 +22,8 @@ async fn nodes_whose_snapshots_are_due_together_take_them_one_after_the_other() 
             let written = || nodes.iter().map(|node| node.facts().snapshots);
             let before: Vec<u64> = written().collect();
             counts.clear();
-            client.execute(&["SET", "large", &"x".repeat(1200 << 10)]).await.expect("it is set");
-            client.execute(&["DEL", "large"]).await.expect("it is deleted");
+            nodes[0].execute(&["SET", "large", &"x".repeat(1200 << 10)]).await.expect("it is set");
+            nodes[0].execute(&["DEL", "large"]).await.expect("it is deleted");
             let mut ticks = tokio::time::interval(Duration::from_millis(400));
             while !counts.contains(&3) {
                 ticks.tick().await;

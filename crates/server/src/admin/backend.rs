@@ -13,7 +13,7 @@ use quorate_commands::Users;
 use quorate_engine::admin::{Call, Done, NodeStatus, Refusal, RefusalKind};
 use quorate_engine::session::{Backend as _, ReadMode};
 use quorate_engine::take_over::TakeOverState;
-use quorate_engine::{Client, Node, NotReady, Phase};
+use quorate_engine::{Node, NotReady, Phase};
 use quorate_tls::Reload;
 
 use super::StatusResponse;
@@ -32,7 +32,6 @@ pub(crate) type Local = Extension<Arc<LocalNode>>;
 /// A node and the parts of the server around it.
 pub(crate) struct LocalNode {
     pub(crate) node: Node,
-    pub(super) client: Client,
     pub(super) key_browser: KeyBrowser,
     pub(crate) hooks: Hooks,
     pub(crate) tls: Vec<Arc<dyn Reload>>,
@@ -48,9 +47,8 @@ impl LocalNode {
         archiver: Option<Arc<Archiver>>,
         unusable: UnusableFiles,
     ) -> Local {
-        let (client, key_browser) =
-            (node.client_with(ReadMode::Index), KeyBrowser::new(Arc::new(node.clone())));
-        Extension(Arc::new(LocalNode { node, client, key_browser, hooks, tls, archiver, unusable }))
+        let key_browser = KeyBrowser::new(Arc::new(node.clone()));
+        Extension(Arc::new(LocalNode { node, key_browser, hooks, tls, archiver, unusable }))
     }
 }
 

@@ -40,5 +40,5 @@ pub(super) async fn reset_default_user(
     let hash = format!("#{}", PasswordHash::of(new_password.as_bytes()).to_hex());
     let args = ["ACL", "SETUSER", "default", "reset", "on", &hash, "~*", "&*", "+@all"].map(str::to_owned);
     let message = "the user default is enabled, with all permissions and the new password".to_owned();
-    Ok(Json(run_change(&local.client, &args, message, "repeat the request").await?))
+    Ok(Json(run_change(&local.node, &args, message, "repeat the request").await?))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use quorate_commands::settings::{Scope, Setting};
 use quorate_engine::admin::{Done, Refusal, RefusalKind};
-use quorate_engine::{Client, ClientError};
+use quorate_engine::{ExecuteError, Node};
 use quorate_resp::Value;
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -58,7 +58,7 @@ type SettingChanges = BTreeMap<String, SettingValue>;
     responses((status = 200, description = "The settings.", body = BTreeMap<String, String>)))]
 pub(super) async fn settings(local: Local) -> JsonResult<BTreeMap<String, String>> {
     let unavailable = |detail: String| Problem::new(ProblemKind::Unavailable, detail);
-    let reply = local.client.execute(&["CONFIG", "GET", "*"]).await;
+    let reply = local.node.execute(&["CONFIG", "GET", "*"]).await;
     let Value::Map(pairs) = reply.map_err(|error| unavailable(error.to_string()))? else {
         return Err(unavailable("cannot read the settings: unexpected reply to CONFIG GET".into()));
     };
@@ -86,20 +86,20 @@ pub(super) async fn set_settings(local: Local, Json(changes): Json<SettingChange
     let names = changes.keys().cloned().collect::<Vec<_>>().join(", ");
     args.extend(changes.into_iter().flat_map(|(name, value)| [name, value.into_text()]));
     let if_unknown = "read the settings to check whether the change was applied";
-    Ok(Json(run_change(&local.client, &args, format!("set: {names}"), if_unknown).await?))
+    Ok(Json(run_change(&local.node, &args, format!("set: {names}"), if_unknown).await?))
 }
 
 /// Runs a Redis command that changes the cluster's configuration. `if_unknown` is the advice after a lost reply.
 pub(super) async fn run_change(
-    client: &Client,
+    node: &Node,
     args: &[String],
     message: String,
     if_unknown: &str,
 ) -> Result<Done, Refusal> {
-    let (kind, detail) = match client.execute(args).await {
+    let (kind, detail) = match node.execute(args).await {
         Ok(_) => return Ok(Done { changed: true, message, nodes: Vec::new() }),
-        Err(refused) if refused.code() == Some("ERR") => (RefusalKind::Invalid, refused.to_string()),
-        Err(ClientError::Unknown) => (RefusalKind::Timeout, format!("the outcome is unknown; {if_unknown}")),
+        Err(ExecuteError::Reply(text)) if text.starts_with("ERR ") => (RefusalKind::Invalid, text),
+        Err(ExecuteError::Unknown) => (RefusalKind::Timeout, format!("the outcome is unknown; {if_unknown}")),
         Err(error) => (RefusalKind::Unavailable, error.to_string()),
     };
     Err(Refusal { kind, detail })

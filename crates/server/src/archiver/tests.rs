@@ -66,7 +66,7 @@ impl Fixture {
 
     /// Returns the index of a new entry.
     async fn write(&self) -> u64 {
-        self.node.client().set("key", "value").await.unwrap();
+        self.node.execute(&["SET", "key", "value"]).await.unwrap();
         self.node.sync_applied().await.unwrap();
         self.node.applied()
     }

@@ -109,10 +109,9 @@ impl Run {
     /// Sends `CONFIG SET acknowledge` to a random running node.
     pub(crate) fn set_level(&self, level: &'static str) {
         let Some((number, node)) = self.any_node() else { return };
-        let client = node.client();
         self.sim.spawn(number, async move {
             for _ in 0..ATTEMPTS_MAX {
-                if client.execute(&["CONFIG", "SET", "acknowledge", level]).await.is_ok() {
+                if node.execute(&["CONFIG", "SET", "acknowledge", level]).await.is_ok() {
                     return;
                 }
                 tokio::time::sleep(RETRY_BACKOFF).await;

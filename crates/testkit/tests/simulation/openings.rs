@@ -69,8 +69,8 @@ impl Run {
         let (other, start) = (held % self.nodes + 1, sim::now());
         let length = BOUND + between(&self.seeds, 200, 600);
         self.begin(Fault::Hold { victim: Victim::Node(held), length });
-        let client = self.client(held)?;
-        self.sim.spawn(held, async move { drop(client.set("status", "running").await) });
+        let node = self.running_node(held)?;
+        self.sim.spawn(held, async move { drop(node.execute(&["SET", "status", "running"]).await) });
         self.until("the bound passes", RECOVERY_TIMEOUT, |_| sim::now() >= start + BOUND)?;
         self.reply_to(other, &["SET", "status", "done"])?;
         // A node's batches are applied in order, so the abandoned write is settled after this one.
@@ -95,7 +95,7 @@ impl Run {
 
     /// Repeats a command on a node until it succeeds.
     fn reply_to(&mut self, number: u32, command: &'static [&'static str]) -> Result<Value, String> {
-        let task = execute_until_ok(self.client(number)?, command, Duration::from_millis(50));
+        let task = execute_until_ok(self.running_node(number)?, command, Duration::from_millis(50));
         self.complete("a command succeeds", number, task)
     }
 }

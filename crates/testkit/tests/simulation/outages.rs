@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::{Client, Node, Phase, Value};
+use quorate_engine::{Node, Phase, Value};
 
 use crate::liveness::scenario::FOREVER;
 use crate::plan::{Death, Fault, Victim};
@@ -71,15 +71,15 @@ pub(crate) enum Confirmation {
 
 impl Confirmation {
     /// Makes the change, and returns whether the node confirmed it.
-    async fn request(self, client: &Client) -> bool {
+    async fn request(self, node: &Node) -> bool {
         let Confirmation::Write { local, replicas } = self else {
-            return client.execute(&["ACL", "SETUSER", CONFIRMED]).await.is_ok();
+            return node.execute(&["ACL", "SETUSER", CONFIRMED]).await.is_ok();
         };
-        if client.set(CONFIRMED, "v").await.is_err() {
+        if node.execute(&["SET", CONFIRMED, "v"]).await.is_err() {
             return false;
         }
         let counts = [local.to_string(), replicas.to_string()];
-        let reply = client.execute(&["WAITAOF", counts[0].as_str(), counts[1].as_str(), "0"]).await;
+        let reply = node.execute(&["WAITAOF", counts[0].as_str(), counts[1].as_str(), "0"]).await;
         let Ok(Value::Array(reply)) = reply else { return false };
         matches!(reply[..], [Value::Integer(here), Value::Integer(others)] if here >= local && others >= replicas)
     }
@@ -168,8 +168,8 @@ impl Run {
                 && let Some((number, node)) = self.any_node()
             {
                 next_write = sim::now() + WRITE_INTERVAL;
-                let client = node.client();
-                self.sim.spawn(number, async move { drop(client.set("outage", "v").await) });
+                let node = node.clone();
+                self.sim.spawn(number, async move { drop(node.execute(&["SET", "outage", "v"]).await) });
                 self.wake_clients();
             }
             self.step()?;
@@ -180,9 +180,9 @@ impl Run {
     /// Adds writers for a while, so that many entries are lost.
     fn write_on_all_nodes(&self, duration: Duration) {
         for (number, node) in self.nodes().flat_map(|node| std::iter::repeat_n(node, 3)) {
-            let (client, end) = (node.client(), sim::now() + duration);
+            let (node, end) = (node.clone(), sim::now() + duration);
             self.sim.spawn(number, async move {
-                while sim::now() < end && client.set("outage", "v").await.is_ok() {}
+                while sim::now() < end && node.execute(&["SET", "outage", "v"]).await.is_ok() {}
             });
         }
     }
@@ -227,8 +227,8 @@ impl Run {
             1 => Confirmation::Write { local: 1, replicas: 0 },
             _ => Confirmation::Write { local: 0, replicas: i64::from(self.nodes / 2) },
         };
-        let client = self.client(number)?;
-        let result = self.spawn_task(number, async move { confirmation.request(&client).await });
+        let node = self.running_node(number)?;
+        let result = self.spawn_task(number, async move { confirmation.request(&node).await });
         let is_confirmed = || *result.lock() == Some(true);
         self.write_until(STEP_TIMEOUT, |_| is_confirmed())?;
         self.confirmation = is_confirmed().then_some(confirmation);
@@ -314,9 +314,11 @@ impl Run {
 
     /// Writes a key through `writer`. If `absent` has kept running, it then reads that key until it has a reply.
     fn read_new_write_on(&mut self, absent: u32, writer: u32) -> Result<Option<TaskResult<Value>>, String> {
-        let (Ok(reader), Ok(client)) = (self.client(absent), self.client(writer)) else { return Ok(None) };
+        let (Ok(reader), Ok(node)) = (self.running_node(absent), self.running_node(writer)) else {
+            return Ok(None);
+        };
         self.complete("a write follows the loss", writer, async move {
-            while client.set(AFTER_LOSS, "v").await.is_err() {
+            while node.execute(&["SET", AFTER_LOSS, "v"]).await.is_err() {
                 tokio::time::sleep(ACCEPTANCE_INTERVAL).await;
             }
         })?;

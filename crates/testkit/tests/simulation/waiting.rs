@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_engine::{Client, Phase, Value};
+use quorate_engine::{Node, Phase, Value};
 
 use crate::run::{RECOVERY_TIMEOUT, Run};
 use crate::sim;
@@ -47,8 +47,8 @@ impl Run {
         Ok(())
     }
 
-    pub(crate) fn client(&self, number: u32) -> Result<Client, String> {
-        Ok(self.hosts[&number].node.lock().as_ref().ok_or("a node has ended")?.client())
+    pub(crate) fn running_node(&self, number: u32) -> Result<Node, String> {
+        Ok(self.hosts[&number].node.lock().as_ref().ok_or("a node has ended")?.clone())
     }
 
     pub(crate) fn spawn_task<T: Send + 'static>(
@@ -88,8 +88,8 @@ impl Run {
         loop {
             let (number, node) = self.any_node().ok_or("no node is running")?;
             let (phase, command) = (node.phase(), command.clone());
-            let reply = self
-                .spawn_task(number, async move { execute_until_ok(node.client(), &command, backoff).await });
+            let reply =
+                self.spawn_task(number, async move { execute_until_ok(node, &command, backoff).await });
             self.until(what, RECOVERY_TIMEOUT, |_| {
                 reply.lock().is_some() || matches!(*phase.borrow(), Phase::Removed { .. })
             })?;
@@ -101,13 +101,9 @@ impl Run {
 }
 
 /// Repeats a command until it succeeds.
-pub(crate) async fn execute_until_ok(
-    client: Client,
-    command: &[impl AsRef<[u8]>],
-    backoff: Duration,
-) -> Value {
+pub(crate) async fn execute_until_ok(node: Node, command: &[impl AsRef<[u8]>], backoff: Duration) -> Value {
     loop {
-        if let Ok(value) = client.execute(command).await {
+        if let Ok(value) = node.execute(command).await {
             return value;
         }
         tokio::time::sleep(backoff).await;

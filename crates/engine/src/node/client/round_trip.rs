@@ -1,9 +1,6 @@
 //! Runs requests on an in-process session, and decodes their replies.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
-use std::pin::pin;
-use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use quorate_resp::{Request, Value};
@@ -11,12 +8,7 @@ use scopeguard::ScopeGuard;
 
 use super::{PARTIAL_EFFECT, mark_after_write};
 use crate::node::Node;
-use crate::parts::Stage;
-use crate::requests::coalesce;
-use crate::session::{Flow, LOADING, Session};
-
-/// Replaces `-LOADING`, which promises a network client that its server will be back.
-pub(super) const STOPPED: &str = "CLUSTERDOWN The node has stopped; the command was not executed";
+use crate::session::{Flow, Session};
 
 /// Returns one reply for each request, up to the first with an unknown outcome.
 ///
@@ -29,7 +21,7 @@ pub(super) async fn round_trip(session: &mut Session<Node>, mut requests: VecDeq
     }
     let mut session = scopeguard::guard(session, Session::reopen);
     let (request_count, mut output) = (requests.len(), BytesMut::new());
-    let flow = execute(&mut session, &mut requests, &mut output).await;
+    let flow = session.execute_all(&mut requests, &mut output).await;
     // There is no await from here on, so the reply of a blocking command certainly reaches its caller.
     session.client().note_written(&**session.backend());
     let partial_scripts = session.client().partial_scripts.take();
@@ -48,7 +40,7 @@ pub(super) async fn round_trip(session: &mut Session<Node>, mut requests: VecDeq
                     false => mark_after_write(text),
                 });
             }
-            Value::Error(text) => replies.push(Value::Error(error_text(session.backend(), text))),
+            Value::Error(text) => replies.push(Value::Error(session.backend().error_text(text))),
             reply => replies.push(reply),
         }
     }
@@ -74,30 +66,6 @@ pub(super) fn unshare(reply: &mut Value) {
         }
         _ => {}
     }
-}
-
-/// Executes all requests, and appends their replies to `output`.
-pub(super) async fn execute(
-    session: &mut Session<Node>,
-    requests: &mut VecDeque<Request>,
-    output: &mut BytesMut,
-) -> Flow {
-    let node = Arc::clone(session.backend());
-    loop {
-        let flow = {
-            let mut execute = pin!(coalesce::skipping(session.execute(requests)));
-            poll_fn(|context| node.on_own_clock(|| execute.as_mut().poll(context))).await
-        };
-        session.take_output().iter().for_each(|chunk| output.extend_from_slice(chunk));
-        if flow != Flow::More {
-            return flow;
-        }
-    }
-}
-
-/// Returns the text of an error reply for an in-process client.
-pub(super) fn error_text(node: &Node, text: Bytes) -> Bytes {
-    if text == LOADING && node.stage() == Stage::Ended { STOPPED.into() } else { text }
 }
 
 fn confirms_subscription(push: &[Value]) -> bool {

@@ -10,9 +10,9 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
 use quorate_resp::{Request, Value};
 
-use super::round_trip::{STOPPED, error_text, execute};
 use super::{Client, ClientError};
 use crate::node::Node;
+use crate::node::in_process::STOPPED;
 use crate::parts::Stage;
 use crate::session::{Flow, Session};
 
@@ -94,11 +94,11 @@ impl Client {
         let node = &self.connection.node;
         let (mut session, mut pushes) =
             (Session::in_process(node.clone(), self.connection.read_mode), BytesMut::new());
-        let flow = Box::pin(execute(&mut session, &mut VecDeque::from([request]), &mut pushes)).await;
+        let flow = Box::pin(session.execute_all(&mut VecDeque::from([request]), &mut pushes)).await;
         if session.client().is_killed() {
             pushes.clear();
         } else if let Ok(Some(Value::Error(text))) = Value::decode(&mut pushes) {
-            return Err(ClientError::reply(&error_text(node, text)));
+            return Err(ClientError::reply(&node.error_text(text)));
         }
         if flow == Flow::Close && node.stage() == Stage::Ended {
             return Err(ClientError::Reply(STOPPED.into()));

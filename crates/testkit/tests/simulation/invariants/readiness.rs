@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_engine::{Client, Node};
+use quorate_engine::Node;
 use tokio::time::sleep;
 
 use crate::sim;
@@ -37,7 +37,6 @@ struct State {
 impl Readiness {
     /// Probes one life of a node.
     pub(crate) async fn watch(self: Arc<Self>, node: Node) {
-        let client = node.client();
         self.0.lock().is_unready = false;
         loop {
             sleep(PROBE_INTERVAL).await;
@@ -46,7 +45,7 @@ impl Readiness {
             }
             tokio::select! {
                 biased;
-                began = request(&node, &client) => {
+                began = request(&node) => {
                     let mut state = self.0.lock();
                     (state.served, state.is_unready) = (began, false);
                 }
@@ -87,12 +86,12 @@ impl Readiness {
 }
 
 /// Repeats a read and a write until both are served, and returns when that attempt began. `DEL` needs no free memory.
-async fn request(node: &Node, client: &Client) -> Duration {
+async fn request(node: &Node) -> Duration {
     loop {
         let began = sim::now();
         if node.readiness().is_ok()
-            && client.get("ready").await.is_ok()
-            && client.execute(&["DEL", "ready"]).await.is_ok()
+            && node.execute(&["GET", "ready"]).await.is_ok()
+            && node.execute(&["DEL", "ready"]).await.is_ok()
         {
             return began;
         }

@@ -25,8 +25,9 @@ impl Run {
         self.begin(Fault::Crash { victim: Victim::Node(absent), death: Death::Kill, down: FOREVER });
         self.pass(DRAIN)?;
 
-        let client = self.client(leader)?;
-        let write = self.spawn_task(leader, async move { client.set("last", MARKER).await.is_ok() });
+        let node = self.running_node(leader)?;
+        let write =
+            self.spawn_task(leader, async move { node.execute(&["SET", "last", MARKER]).await.is_ok() });
         self.until("two nodes acknowledge a write", WRITE_TIMEOUT, |_| *write.lock() == Some(true))?;
 
         self.begin(Fault::Crash { victim: Victim::Node(corrupt), death: Death::PowerCut, down: FOREVER });

@@ -25,8 +25,8 @@ impl Run {
         let node = self.hosts[&leader].node.lock().clone().ok_or("the leader has ended")?;
         let length = WARM_UP + between(&scenario.seeds, 0, 1_000);
         self.begin(Fault::LateReplies { victim: Victim::Node(leader), length });
-        let client = node.client();
-        self.sim.spawn(leader, async move { drop(client.set("late", "v").await) });
+        let writer = node.clone();
+        self.sim.spawn(leader, async move { drop(writer.execute(&["SET", "late", "v"]).await) });
         let until = sim::now() + length;
         while sim::now() < until {
             let applied = self.invariants.applied_anywhere();

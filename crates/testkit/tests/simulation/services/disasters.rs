@@ -64,7 +64,7 @@ impl Run {
         let writes = seeds.below(2 * self.invariants.applied_anywhere()).min(1_000);
         self.poll_node("node 1 accepts writes", move |services| async move {
             for _ in 0..writes {
-                services.node().client().incr("forked", 1).await.ok()?;
+                services.node().execute(&["INCR", "forked"]).await.ok()?;
             }
             Some(())
         })?;
@@ -150,20 +150,20 @@ impl Run {
         let marker = format!("marker-{}", self.site().seeds.draw());
         self.poll_node("a write is served", move |services| {
             let marker = marker.clone();
-            async move { services.node().client().set(marker, "1").await.ok() }
+            async move { services.node().execute(&["SET", &marker, "1"]).await.ok() }
         })?;
         self.read_all()
     }
 
     fn read_all(&mut self) -> Result<Data, String> {
         self.poll_node("all data is read", |services| async move {
-            let client = services.node().client();
-            let Value::Array(keys) = client.execute(&["KEYS", "*"]).await.ok()? else { return None };
+            let node = services.node();
+            let Value::Array(keys) = node.execute(&["KEYS", "*"]).await.ok()? else { return None };
             let mut data = BTreeMap::new();
             for key in keys {
                 let Value::Bulk(name) = &key else { return None };
-                if client.execute(&[b"PTTL", &name[..]]).await.ok()? == Value::Integer(-1) {
-                    let value = client.execute(&[b"DUMP", &name[..]]).await.ok()?;
+                if node.execute(&[b"PTTL", &name[..]]).await.ok()? == Value::Integer(-1) {
+                    let value = node.execute(&[b"DUMP", &name[..]]).await.ok()?;
                     data.insert(name.clone(), (key, value));
                 }
             }

@@ -120,7 +120,7 @@ impl Run {
     fn write_many(&mut self, writes: u64) -> Result<(), String> {
         self.poll_node("writes are served", move |services| async move {
             for _ in 0..writes {
-                services.node().client().incr("visits", 1).await.ok()?;
+                services.node().execute(&["INCR", "visits"]).await.ok()?;
             }
             Some(())
         })

@@ -136,7 +136,7 @@ impl Run {
         let Some(site) = self.site.clone() else { return Ok(()) };
         site.write_all(SETTINGS_FILE, &settings(LAST_VALUE));
         self.poll_node("the cluster has the declared setting", |services| async move {
-            let reply = services.node().client().execute(&["CONFIG", "GET", SETTING]).await.ok()?;
+            let reply = services.node().execute(&["CONFIG", "GET", SETTING]).await.ok()?;
             let Value::Map(pairs) = reply else { return None };
             (pairs.first()?.1 == Value::Bulk(LAST_VALUE.to_string().into())).then_some(())
         })?;

@@ -65,8 +65,8 @@ impl Run {
             drill.lock().as_ref().is_some_and(|services| services.node().readiness().is_ok())
         })?;
         let services = drill.lock().clone().expect("it was just seen");
-        let (client, before) = (services.node().client(), services.node().applied());
-        self.sim.spawn(DRILL_HOST, async move { drop(client.set("drill", "1").await) });
+        let (node, before) = (services.node().clone(), services.node().applied());
+        self.sim.spawn(DRILL_HOST, async move { drop(node.execute(&["SET", "drill", "1"]).await) });
         self.until("the drill has archived its write", FORMATION_TIMEOUT, |_| {
             services.archive_status().and_then(|status| status.archived).is_some_and(|at| at.index > before)
         })

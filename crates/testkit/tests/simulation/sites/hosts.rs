@@ -192,12 +192,11 @@ async fn keep_writing(
     writes: Arc<Mutex<Vec<Write>>>,
     keys: KeysOfOneTerm,
 ) {
-    let client = node.client();
     loop {
         let (key, sent) = (format!("{number}-{:x}", seeds.draw()), sim::now());
         let mut outstanding =
             Outstanding { key: Some(key.clone()), term: node.facts().term, node: &node, keys: &keys };
-        let is_acknowledged = client.set(key.clone(), "1").await.is_ok();
+        let is_acknowledged = node.execute(&["SET", &key, "1"]).await.is_ok();
         // After a timeout, the node may still resend it.
         outstanding.key.take_if(|_| !is_acknowledged);
         drop(outstanding);

@@ -139,7 +139,7 @@ impl SiteRun {
         })?;
         if self.seeds.below(3) == 0 {
             self.insist("acknowledge is memory", 1, |node| async move {
-                node.client().execute(&["CONFIG", "SET", "acknowledge", "memory"]).await
+                node.execute(&["CONFIG", "SET", "acknowledge", "memory"]).await
             })?;
         }
         if standby.len() == 3 && self.seeds.below(2) == 0 {

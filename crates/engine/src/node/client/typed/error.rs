@@ -2,7 +2,7 @@
 
 use super::replies::Mismatch;
 use crate::node::client::ClientError;
-use crate::node::client::round_trip::STOPPED;
+use crate::node::in_process::STOPPED;
 use crate::requests::batcher::STOPPING;
 use crate::session::REMOVED;
 
