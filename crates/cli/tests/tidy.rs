@@ -457,8 +457,7 @@ fn links_of_the_documentation_resolve() {
 
 #[test]
 fn embedding_examples_match_the_doctests() {
-    let paths = files("crates/node/src", ".rs").into_iter().chain(files("crates/engine/src/node", ".rs"));
-    let sources: String = paths.map(|path| read(&path)).collect();
+    let sources: String = files("crates/node/src", ".rs").iter().map(|path| read(path)).collect();
     let comments = sources.lines().map(str::trim_start);
     let comments = comments.filter_map(|line| line.strip_prefix("//!").or(line.strip_prefix("///")));
     let shown = comments.filter(|line| !line.starts_with(" # "));

@@ -31,19 +31,15 @@ pub use self::host::binding::{BindAddress, Unbound, listen_at};
 pub use self::host::clock;
 pub use self::membership::rules::promotion_advice;
 pub use self::membership::{admin, take_over};
-pub use self::node::client::{
-    CallError, CallErrorKind, Client, ClientError, FromReply, Json, Lock, Message, Subscription,
-    SubscriptionError, ToArgs, ToCommands, Watch,
-};
 pub use self::node::formats::FORMATS;
 pub use self::node::in_process::{ExecuteError, STOPPED};
 pub use self::node::{LogStats, Node};
-pub use self::parts::config::{Membership, belongs_to_cluster};
+pub use self::parts::config::{Membership, belongs_to_cluster, random_seed};
 pub use self::parts::{
     ArchiveEnd, ArchivePart, ArchivedHistory, Error, NodeConfig, Phase, Stage, backup, cluster_log, retained,
 };
 pub use self::replication::health::{Bottleneck, NotReady};
-pub use self::requests::batcher::{Gauges, Limits};
+pub use self::requests::batcher::{Gauges, Limits, STOPPING};
 pub use self::requests::group;
 pub use self::services::declared::DeclaredFiles;
 pub use self::services::managed::ManagedMembership;

@@ -91,6 +91,7 @@
 pub mod admin;
 pub mod backup;
 mod builder;
+mod client;
 mod connection;
 mod node;
 mod open;
@@ -105,9 +106,7 @@ mod tests;
 
 #[doc(inline)]
 pub use quorate_engine::{
-    Bottleneck, CallError, CallErrorKind, Client, ClientError, Error, FirstPassword, FromReply, Json, Limits,
-    Lock, Membership, Message, NotReady, Phase, Subscription, SubscriptionError, ToArgs, ToCommands, Watch,
-    belongs_to_cluster,
+    Bottleneck, Error, FirstPassword, Limits, Membership, NotReady, Phase, belongs_to_cluster,
 };
 #[doc(inline)]
 pub use quorate_raft::{NodeId, Secrets};
@@ -117,6 +116,10 @@ pub use quorate_settings::ReadMode;
 pub use quorate_storage::LogEngineKind;
 
 pub use self::builder::NodeBuilder;
+pub use self::client::{
+    CallError, CallErrorKind, Client, ClientError, FromReply, Json, Lock, Message, Subscription,
+    SubscriptionError, ToArgs, ToCommands, Watch,
+};
 pub use self::connection::Connection;
 pub use self::node::Node;
 pub use self::options::{Components, NodeOptions};

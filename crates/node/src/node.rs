@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal};
 use crate::backup::{BackupFile, BackupStream};
+use crate::client::LockQueues;
 use crate::connection::{Connection, Streams};
 use crate::{Client, Components, Error, NodeId, NodeOptions, NotReady, Phase};
 
@@ -44,6 +45,7 @@ pub struct Node {
 #[derive(Default)]
 pub(crate) struct Frontends {
     pub(crate) streams: Streams,
+    pub(crate) lock_queues: Arc<LockQueues>,
     #[cfg(feature = "server")]
     pub(crate) server: Option<crate::server::Control>,
 }
@@ -97,7 +99,7 @@ impl Node {
 
     /// Returns an in-process client of this node.
     pub fn client(&self) -> Client {
-        self.engine.on_own_clock(|| self.engine.client())
+        Client::new(self)
     }
 
     /// Returns this node's ID, or `None` until it has formed or joined a cluster.

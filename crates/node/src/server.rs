@@ -193,7 +193,7 @@ fn run(settings: &str, control: Control, announce: mpsc::Sender<Server>) -> Resu
     let bound = move |Started { node, addresses, drain, streams, has_listener }| {
         started.get_or_init(|| node.clone());
         let streams = Streams::new(threads, drain, streams, has_listener);
-        let frontends = Frontends { streams, server: Some(control.clone()) };
+        let frontends = Frontends { streams, lock_queues: Arc::default(), server: Some(control.clone()) };
         let node = Node { engine: node, frontends: Arc::new(frontends) };
         // A dropped call has already requested the shutdown.
         let _ = announce.try_send(Server { node, addresses, control: control.clone() });

@@ -1,11 +1,15 @@
-//! Runs the library's calls on the node's own runtime.
+//! What the library needs of a node, above all the node's own runtime.
 //!
 //! An application may stop polling a future, block its thread, or shut its runtime down. So a call that holds a lock or
 //! opens a peer connection must not run on the application's task.
 
 use std::sync::Arc;
 
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
 use super::Node;
+use crate::host::clock::SharedClock;
 use crate::session::Backend as _;
 
 impl Node {
@@ -34,6 +38,43 @@ impl Node {
         let watch = quorate_tls::watch(vec![tls], Arc::default());
         let tasks = &self.inner.tasks;
         tasks.spawn_detached(tasks.stop_signal().run_until_cancelled_owned(watch));
+    }
+
+    /// Spawns work that a shutdown neither cancels nor waits for.
+    pub fn spawn_detached<F>(&self, work: F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        self.inner.tasks.spawn_detached(work)
+    }
+
+    /// Spawns a write that a graceful shutdown waits for briefly.
+    pub fn spawn_before_stop(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.inner.tasks.spawn_before_stop(work);
+    }
+
+    /// Returns a token that is cancelled when the node stops, fails or is removed. The caller must not cancel it.
+    pub fn stop_signal(&self) -> CancellationToken {
+        self.inner.tasks.stop_signal()
+    }
+
+    /// Returns the node's wall clock.
+    pub fn clock(&self) -> &SharedClock {
+        &self.inner.common.clock
+    }
+
+    /// Returns forty hexadecimal digits that are new with every start.
+    pub fn run_id(&self) -> &str {
+        self.inner.lifecycle.run_id()
+    }
+
+    /// Returns whether no limit on size can reject a group of writes, which have `frame_bytes` as RESP, and count as
+    /// `counted_bytes` in a group.
+    pub fn admits_group(&self, frame_bytes: usize, counted_bytes: usize) -> bool {
+        let limits = &self.inner.common.config.limits;
+        // A small disk rejects only groups that are larger than a batch.
+        counted_bytes <= limits.group_bytes_max.min(limits.batch_bytes_max)
+            && self.context().memory.fits_log(frame_bytes)
     }
 
     /// Starts work that runs to completion. The returned future waits for that, and may be dropped.

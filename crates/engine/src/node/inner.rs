@@ -5,7 +5,6 @@ use std::sync::Arc;
 use quorate_raft::{Raft, Transport};
 
 use crate::cluster::Cluster;
-use crate::node::client::LockQueues;
 use crate::parts::{
     Clients, ClusterCell, Common, Lifecycle, LogAccess, Member, Memory, NodeConfig, Replication,
     ReplicationCell, Status, Storage, Succession, Supervisor, Tasks, Telemetry,
@@ -29,7 +28,6 @@ pub(crate) struct Inner {
     pub(super) member: Arc<Member>,
     pub(super) log_access: Arc<LogAccess>,
     pub(crate) tasks: Tasks,
-    pub(super) lock_queues: LockQueues,
 }
 
 impl Inner {
@@ -82,7 +80,6 @@ impl Inner {
             clients,
             supervisor,
             succession,
-            lock_queues: LockQueues::default(),
             member,
             log_access,
             tasks,

@@ -3,7 +3,6 @@
 //! This is the highest layer: it may use all others, and none uses it. It passes each call to the part that has the logic.
 
 mod backend;
-pub(crate) mod client;
 mod diagnostics;
 mod embedded;
 pub(crate) mod formats;

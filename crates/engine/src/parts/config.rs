@@ -256,8 +256,9 @@ impl NodeConfig {
     }
 }
 
-/// The standard library's hasher keys come from the operating system's randomness, and differ each time.
-pub(crate) fn random_seed() -> u64 {
+/// Returns a random number that need not stay secret.
+pub fn random_seed() -> u64 {
+    // The standard library's hasher keys come from the operating system's randomness, and differ each time.
     use std::hash::{BuildHasher, Hasher, RandomState};
     RandomState::new().build_hasher().finish()
 }

@@ -76,7 +76,7 @@ pub(crate) const TOO_LARGE: &str =
 const TOO_LARGE_FOR_DISK: &str =
     "MISCONF The request is too large for the free disk space of this node; the command was not executed";
 /// The reply while the node stops.
-pub(crate) const STOPPING: &str = "CLUSTERDOWN The node is stopping; the command was not executed";
+pub const STOPPING: &str = "CLUSTERDOWN The node is stopping; the command was not executed";
 
 /// A non-blocking link to the leader.
 pub(crate) trait LeaderLink: Send {

@@ -91,7 +91,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// Returns the reply to an in-process request, if that is direct.
-    pub(crate) fn call_directly(&mut self, args: &[&[u8]]) -> Option<Value> {
+    pub fn call_directly(&mut self, args: &[&[u8]]) -> Option<Value> {
         if args.is_empty() || !self.accepts_direct_requests() {
             return None;
         }

@@ -139,7 +139,7 @@ impl<B: Backend> Session<B> {
 }
 
 /// Returns whether a read costs little more than producing its reply.
-pub(crate) fn is_plain_read(command: &Command) -> bool {
+pub fn is_plain_read(command: &Command) -> bool {
     command.cost.work == Work::Accounted && !command.keys.is_empty() && !command.runs_script
 }
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::Bytes;
 use quorate_resp::Protocol;
 
 use super::login::Trust;
@@ -25,7 +26,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// Opens a trusted session that speaks RESP3.
-    pub(crate) fn in_process(backend: Arc<B>, read_mode: ReadMode) -> Session<B> {
+    pub fn in_process(backend: Arc<B>, read_mode: ReadMode) -> Session<B> {
         let mut session = Session::trusted(backend, Trust::Caller);
         session.set_read_mode(read_mode);
         session.set_protocol(Protocol::Resp3);
@@ -33,24 +34,31 @@ impl<B: Backend> Session<B> {
         session
     }
 
+    /// Returns whether its read mode allows [`Session::call_directly`].
     #[inline]
-    pub(crate) fn may_read_directly(&self) -> bool {
+    pub fn may_read_directly(&self) -> bool {
         self.read_mode != ReadMode::Index
     }
 
-    pub(crate) fn has_local_reads(&self) -> bool {
+    /// Returns whether its reads need no quorum.
+    pub fn has_local_reads(&self) -> bool {
         self.read_mode == ReadMode::Local
     }
 
+    /// Takes the errors of its scripts that failed after a write, without trailing whitespace, and whether each was raised.
+    pub fn take_partial_scripts(&self) -> Vec<(Bytes, bool)> {
+        self.client.partial_scripts.take()
+    }
+
     /// Replaces a session whose [`Session::execute`] was dropped, or has closed the connection.
-    pub(crate) fn reopen(&mut self) {
+    pub fn reopen(&mut self) {
         let mut next = self.sibling();
         next.multi.inherit_watches(&mut self.multi, &next.client);
         *self = next;
     }
 
     /// Opens another session with this one's database, user, name and modes.
-    pub(crate) fn sibling(&self) -> Session<B> {
+    pub fn sibling(&self) -> Session<B> {
         let mut next = Session::in_process(Arc::clone(&self.backend), self.read_mode);
         next.set_db(self.db);
         next.set_protocol(self.client.protocol());

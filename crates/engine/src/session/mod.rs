@@ -85,7 +85,7 @@ use self::deliveries::Deliveries;
 #[doc(hidden)]
 pub use self::direct::DirectProgress;
 pub use self::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, OUTPUT_BYTES_PAUSE};
-pub(crate) use self::grouping::is_plain_read;
+pub use self::grouping::is_plain_read;
 use self::idle_times::IdleQueries;
 pub use self::in_memory::InMemoryBackend;
 use self::login::Login;
@@ -121,8 +121,7 @@ pub const REDIS_VERSION: &str = quorate_commands::REDIS_VERSION;
 /// The reply while the node does not serve yet. Clients know it from Redis.
 pub(crate) const LOADING: &str = "LOADING Redis is loading the dataset in memory";
 /// The reply of a removed node, except to commands about the node itself.
-pub(crate) const REMOVED: &str =
-    "CLUSTERDOWN This node has been removed from its cluster; connect to another one";
+pub const REMOVED: &str = "CLUSTERDOWN This node has been removed from its cluster; connect to another one";
 
 /// The reply to a remote client of a cluster without a password, as in Redis.
 pub const PROTECTED: &str = "DENIED Redis is running in protected mode because protected mode is enabled and no \

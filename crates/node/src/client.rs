@@ -1,4 +1,4 @@
-//! The in-process client: a session without a socket, for embedding applications and the admin API.
+//! The in-process client: a session without a socket.
 //!
 //! It has the same guarantees as a network connection (`docs/consistency.md`).
 
@@ -18,14 +18,13 @@ use quorate_resp::{Request, Value};
 
 use self::connection::Connection;
 pub use self::lock::Lock;
-pub(super) use self::lock::LockQueues;
+pub(crate) use self::lock::LockQueues;
 pub use self::subscription::{Message, Subscription, SubscriptionError};
 pub use self::transaction::Watch;
 pub use self::typed::{CallError, CallErrorKind, FromReply, Json, ToArgs, ToCommands};
-use crate::node::Node;
-use crate::session::{Backend, ReadMode};
+use crate::Node;
 
-/// Ends the text of an error after which writes remain. [`ClientError`] is exhaustive, so it can get no variant for that.
+/// Ends the text of an error after which writes remain. [`ClientError`] has no variant for that.
 const PARTIAL_EFFECT: &str = " (some writes have taken effect)";
 
 /// A read with more arguments is copied into a request.
@@ -103,7 +102,7 @@ pub struct Client {
 
 impl Clone for Client {
     fn clone(&self) -> Client {
-        Client { connection: Connection::new(self.connection.node.clone(), self.connection.read_mode) }
+        Client { connection: self.connection.sibling(None) }
     }
 }
 
@@ -113,14 +112,12 @@ impl std::fmt::Debug for Client {
     }
 }
 
-impl Node {
-    /// Returns an in-process client of this node.
-    pub fn client(&self) -> Client {
-        Client { connection: Connection::new(Arc::new(self.clone()), self.linearizable_read_mode()) }
-    }
-}
-
 impl Client {
+    pub(crate) fn new(node: &Node) -> Client {
+        let (engine, lock_queues) = (Arc::new(node.engine.clone()), node.frontends.lock_queues.clone());
+        Client { connection: Connection::new(engine, lock_queues, node.engine.linearizable_read_mode()) }
+    }
+
     /// Executes any Redis command. It returns no push messages: use [`Client::subscribe`] for Pub/Sub.
     ///
     /// # Errors

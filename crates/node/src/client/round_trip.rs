@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
+use quorate_engine::Node;
+use quorate_engine::session::{Flow, Session};
 use quorate_resp::{Request, Value};
 use scopeguard::ScopeGuard;
 
 use super::{PARTIAL_EFFECT, mark_after_write};
-use crate::node::Node;
-use crate::session::{Flow, Session};
 
 /// Returns one reply for each request, up to the first with an unknown outcome.
 ///
@@ -24,7 +24,7 @@ pub(super) async fn round_trip(session: &mut Session<Node>, mut requests: VecDeq
     let flow = session.execute_all(&mut requests, &mut output).await;
     // There is no await from here on, so the reply of a blocking command certainly reaches its caller.
     session.client().note_written(&**session.backend());
-    let partial_scripts = session.client().partial_scripts.take();
+    let partial_scripts = session.take_partial_scripts();
     let mut replies = Vec::with_capacity(request_count);
     while let Ok(Some(reply)) = Value::decode(&mut output) {
         match reply {

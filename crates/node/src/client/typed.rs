@@ -12,7 +12,6 @@ use self::args::Arguments;
 pub use self::args::{ToArgs, ToCommands};
 pub use self::error::{CallError, CallErrorKind};
 pub use self::replies::FromReply;
-use super::connection::Connection;
 use super::transaction::{Outcome, transaction_result};
 use super::{Client, ClientError, Watch, to_request};
 
@@ -120,8 +119,7 @@ impl Client {
         F: Future<Output = Result<Option<T>, E>>,
     {
         let session = self.connection.turn().await.session().sibling();
-        let connection =
-            Connection::with_session(self.connection.node.clone(), self.connection.read_mode, session);
+        let connection = self.connection.sibling(Some(session));
         loop {
             let watch =
                 Watch::start(&connection, keys).await.map_err(|error| CallError::of("WATCH", error))?;

@@ -21,6 +21,8 @@ use std::task::{Context, Wake, Waker};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use quorate_engine::Node;
+use quorate_engine::session::{Backend, ReadMode, Session};
 use quorate_resp::{Request, Value};
 use smallvec::SmallVec;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -28,14 +30,14 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::coop;
 use tokio_util::sync::CancellationToken;
 
-use super::ClientError;
 use super::pipelining::{Kind, Shape};
 use super::round_trip::{round_trip, unshare};
-use crate::node::Node;
-use crate::session::{ReadMode, Session};
+use super::{ClientError, LockQueues};
 
 pub(super) struct Connection {
     pub(super) node: Arc<Node>,
+    /// Shared by all clients of the node.
+    pub(super) lock_queues: Arc<LockQueues>,
     /// The read mode of a new session.
     pub(super) read_mode: ReadMode,
     state: Mutex<State>,
@@ -127,17 +129,20 @@ enum Outcome {
 }
 
 impl Connection {
-    pub(super) fn new(node: Arc<Node>, read_mode: ReadMode) -> Arc<Connection> {
-        Arc::new(Connection { node, read_mode, state: Mutex::default(), changed: Arc::default() })
+    pub(super) fn new(node: Arc<Node>, lock_queues: Arc<LockQueues>, read_mode: ReadMode) -> Arc<Connection> {
+        Arc::new(Connection {
+            node,
+            lock_queues,
+            read_mode,
+            state: Mutex::default(),
+            changed: Arc::default(),
+        })
     }
 
-    pub(super) fn with_session(
-        node: Arc<Node>,
-        read_mode: ReadMode,
-        session: Session<Node>,
-    ) -> Arc<Connection> {
-        let connection = Connection::new(node, read_mode);
-        connection.state.lock().session = Some(Box::new(session));
+    /// Returns another connection to the same node. Without a session, it opens a new one at its first call.
+    pub(super) fn sibling(&self, session: Option<Session<Node>>) -> Arc<Connection> {
+        let connection = Connection::new(self.node.clone(), self.lock_queues.clone(), self.read_mode);
+        connection.state.lock().session = session.map(Box::new);
         connection
     }
 
@@ -260,7 +265,7 @@ impl Connection {
         // Tokio's budget belongs to one task, and would make the pipeline wait for that task's thread.
         let running: BoxFuture<'static, ()> = Box::pin(coop::unconstrained(pipeline.run(requests)));
         if let Some(detached) = detached {
-            self.node.inner.tasks.spawn_detached(detached.run_until_cancelled_owned(running));
+            self.node.spawn_detached(detached.run_until_cancelled_owned(running));
             return Step::Wait;
         }
         self.poll(running)
@@ -275,9 +280,8 @@ impl Connection {
         let mut first = state.queue.pop_front().expect("a call is queued");
         let (mut shape, mut requests) = (first.shape, std::mem::take(&mut first.requests));
         let mut calls = SmallVec::inline([first]);
-        let node = &self.node.inner.common;
         // A full disk and `CLIENT PAUSE` each stop only some commands.
-        if !state.queue.is_empty() && !node.peers.disks.restricts() && !node.context.pause.holds(true) {
+        if !state.queue.is_empty() && self.node.has_log_space() && !self.node.context().pause.holds(true) {
             let has_local_reads = state.session.as_ref().is_some_and(|session| session.has_local_reads());
             while let Some(mut next) =
                 state.queue.pop_front_if(|next| shape.try_add(next.shape, has_local_reads, &self.node))

@@ -19,13 +19,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use quorate_engine::clock::SharedClock;
 use tokio_util::sync::CancellationToken;
 
 use self::claim::{Attempt, Claim};
 pub(crate) use self::queues::LockQueues;
 use super::typed::Transaction;
 use super::{CallError, CallErrorKind, Client, ClientError, FromReply, ToCommands};
-use crate::host::clock::SharedClock;
 
 const TTL_MIN: Duration = Duration::from_millis(100);
 const TTL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -46,7 +46,7 @@ const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// - The rates of the hosts' monotonic clocks differ by at most 1/8. If a majority of nodes restarts, their wall clocks
 ///   must not be ahead of cluster time.
 /// - The hash `quorate:locks` in database 0 is not deleted, flushed or swapped, and the cluster loses no acknowledged
-///   write. The holder notices those only at its next renewal. No eviction policy removes the hash, once all nodes run 0.7.0.
+///   write. The holder notices those only at its next renewal. No eviction policy removes the hash.
 ///
 /// A process can be paused between a check and an action. So write with [`Lock::atomic`]. Send [`Lock::token`] with each
 /// write to another system, and make that system reject a token that is lower than one it has seen.
@@ -128,7 +128,7 @@ impl Client {
     async fn acquire(&self, name: &[u8], ttl: Duration, waits: bool) -> Result<Option<Lock>, ClientError> {
         check_ttl(ttl)?;
         let claim = Arc::new(Claim::new(self.clone(), name, ttl));
-        let node = &self.connection.node.inner;
+        let node = &self.connection.node;
         let cancelled = CancellationToken::new();
         let _cancel_on_drop = cancelled.drop_guard_ref();
         let (mut slow_writes, mut late_polls, mut contends, mut has_missed_turn) = (0, 0, waits, false);
@@ -136,7 +136,7 @@ impl Client {
             // On the node's runtime, so that a future that is not polled holds up no other waiter. The task keeps the claim,
             // so that the release of a cancelled call cannot overtake its attempt.
             let (contender, cancelled) = (claim.clone(), cancelled.clone());
-            let attempt = node.tasks.spawn_detached(async move {
+            let attempt = node.spawn_detached(async move {
                 let attempt = match (contends, has_missed_turn) {
                     (false, _) => contender.acquire().await,
                     (true, false) => queues::contend(&contender, &cancelled).await,
@@ -147,10 +147,10 @@ impl Client {
             });
             let (attempt, replied) = attempt.await.map_err(|_| ClientError::Unknown)?;
             match attempt? {
-                Attempt::Acquired { token, sent } if sent.elapsed(&node.common.clock) < ttl / 2 => {
-                    let lost = node.tasks.stop_signal().child_token();
+                Attempt::Acquired { token, sent } if sent.elapsed(node.clock()) < ttl / 2 => {
+                    let lost = node.stop_signal().child_token();
                     let held = Arc::new(Held { claim, renewed: Mutex::new(sent), lost: lost.clone() });
-                    node.tasks.spawn_detached(lost.run_until_cancelled_owned(held.clone().keep_renewed()));
+                    node.spawn_detached(lost.run_until_cancelled_owned(held.clone().keep_renewed()));
                     return Ok(Some(Lock { token, held }));
                 }
                 Attempt::Acquired { sent, .. } => {
@@ -263,8 +263,7 @@ impl Held {
     /// Returns how long the lock lasts without a renewal, or `None` if it is lost.
     fn remaining(&self) -> Option<Duration> {
         let renewed = *self.renewed.lock();
-        let remaining =
-            (self.claim.ttl * 3 / 4).saturating_sub(renewed.elapsed(&self.claim.node().inner.common.clock));
+        let remaining = (self.claim.ttl * 3 / 4).saturating_sub(renewed.elapsed(self.claim.node().clock()));
         if remaining.is_zero() {
             self.lost.cancel();
         }
@@ -274,7 +273,7 @@ impl Held {
     async fn keep_renewed(self: Arc<Self>) {
         while let Some(remaining) = self.remaining() {
             tokio::time::sleep(remaining.saturating_sub(self.claim.ttl / 2)).await;
-            let sent = Moment::now(&self.claim.node().inner.common.clock);
+            let sent = Moment::now(self.claim.node().clock());
             match self.claim.renew().await {
                 Ok(true) if self.remaining().is_some() => *self.renewed.lock() = sent,
                 Ok(_) => self.lost.cancel(),

@@ -7,11 +7,10 @@
 //! - Calls that fit the limits of a group one by one also fit them as a pipeline.
 
 use quorate_commands::{Args, ImmediateCommand, Route, SessionCommand};
+use quorate_engine::Node;
+use quorate_engine::session::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, is_plain_read};
 use quorate_resp::Request;
 use smallvec::SmallVec;
-
-use crate::node::Node;
-use crate::session::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, is_plain_read};
 
 /// More than a group counts for a request in addition to its frame, even in a transaction with tracking.
 const REQUEST_OVERHEAD_BYTES: usize = 256;
@@ -111,11 +110,6 @@ impl Shape {
     }
 
     fn fits_log(self, node: &Node) -> bool {
-        let node = &node.inner.common;
-        let limits = &node.config.limits;
-        // A small disk rejects only groups that are larger than a batch.
-        let bytes_max = limits.group_bytes_max.min(limits.batch_bytes_max);
-        self.bytes + self.requests * REQUEST_OVERHEAD_BYTES <= bytes_max
-            && node.context.memory.fits_log(self.bytes)
+        node.admits_group(self.bytes, self.bytes + self.requests * REQUEST_OVERHEAD_BYTES)
     }
 }

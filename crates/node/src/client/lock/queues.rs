@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::claim::{Attempt, Claim};
-use crate::node::client::{ClientError, Subscription};
+use crate::client::{ClientError, Subscription};
 
 /// tokio's mutex is fair.
 type Queue = tokio::sync::Mutex<Head>;
@@ -53,7 +53,7 @@ const LEFT: Attempt = Attempt::Held { remaining: Duration::ZERO };
 /// attempt.
 pub(super) async fn contend(claim: &Claim, cancelled: &CancellationToken) -> Result<Attempt, ClientError> {
     let joined = Instant::now();
-    let (queues, channel) = (&claim.node().inner.lock_queues, claim.release_channel());
+    let (queues, channel) = (&claim.client().connection.lock_queues, claim.release_channel());
     let queue = scopeguard::guard(queues.join(&channel), |queue| queues.leave(&channel, queue));
     let Some(mut head) = cancelled.run_until_cancelled(queue.lock()).await else { return Ok(LEFT) };
     if head.failed.is_some_and(|failed| joined < failed) {

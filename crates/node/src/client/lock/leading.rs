@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Lock, check_ttl};
-use crate::node::client::{CallError, CallErrorKind, Client};
+use crate::client::{CallError, CallErrorKind, Client};
 
 /// The pause after a failed attempt to acquire the lock.
 const OUTAGE_BACKOFF: Duration = Duration::from_millis(250);
@@ -44,7 +44,7 @@ impl Client {
         mut task: impl FnMut(Arc<Lock>) -> F,
     ) -> Result<F::Output, CallError> {
         check_ttl(ttl)?;
-        let (name, tasks) = (name.as_ref(), &self.connection.node.inner.tasks);
+        let (name, node) = (name.as_ref(), &self.connection.node);
         loop {
             match self.lock(name, ttl).await.map_err(CallError::from) {
                 Ok(lock) => {
@@ -59,7 +59,7 @@ impl Client {
                 Err(error) if error.kind() == CallErrorKind::Stopped => return Err(error),
                 Err(error) => {
                     tracing::warn!(lock = %name.escape_ascii(), %error, "cannot acquire a lock; retrying");
-                    tasks.on_own_clock(|| tokio::time::sleep(OUTAGE_BACKOFF)).await;
+                    node.on_own_clock(|| tokio::time::sleep(OUTAGE_BACKOFF)).await;
                 }
             }
         }

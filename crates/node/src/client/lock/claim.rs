@@ -1,4 +1,4 @@
-//! The commands behind a lock. Applications of all versions share this layout, so it must not change.
+//! The commands behind a lock. The layout is stored data, and applications of the previous release share it.
 //!
 //! All locks are fields of the hash `quorate:locks` in database 0. The field `lock:NAME` has the holder's id and a TTL, and
 //! `token` has the last fencing token. The key is never evicted. A release is published to the channel
@@ -8,13 +8,12 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use quorate_commands::{LOCKS_KEY, State};
+use quorate_commands::LOCKS_KEY;
+use quorate_engine::{Node, random_seed};
 use quorate_resp::Value;
 
 use super::Moment;
-use crate::node::Node;
-use crate::node::client::{Client, ClientError, Watch};
-use crate::parts::config::random_seed;
+use crate::client::{Client, ClientError, Watch};
 
 /// Returns a token, or the other holder's remaining milliseconds, negated. A token is at least the cluster time in
 /// microseconds, so that tokens also rise after the hash was deleted or restored from a backup.
@@ -58,7 +57,7 @@ pub(super) struct Claim {
 
 impl Claim {
     pub(super) fn new(client: Client, name: &[u8], ttl: Duration) -> Claim {
-        let holder = format!("{}-{:016x}", client.connection.node.inner.lifecycle.run_id(), random_seed());
+        let holder = format!("{}-{:016x}", client.connection.node.run_id(), random_seed());
         Claim { client, field: [b"lock:", name].concat(), holder, ttl, may_hold: AtomicBool::new(false) }
     }
 
@@ -76,7 +75,7 @@ impl Claim {
 
     pub(super) async fn acquire(&self) -> Result<Attempt, ClientError> {
         self.may_hold.store(true, Relaxed);
-        let sent = Moment::now(&self.node().inner.common.clock);
+        let sent = Moment::now(self.node().clock());
         let reply = self.run(ACQUIRE).await?;
         if reply > 0 {
             return Ok(Attempt::Acquired { token: reply.unsigned_abs(), sent });
@@ -100,17 +99,14 @@ impl Claim {
     pub(super) fn release_in_background(&self) {
         if self.may_hold.swap(false, Relaxed) {
             let (client, command) = (self.client.clone(), self.command(RELEASE));
-            self.node().inner.tasks.spawn_before_stop(async move { drop(client.execute(&command).await) });
+            self.node().spawn_before_stop(async move { drop(client.execute(&command).await) });
         }
     }
 
     /// Returns a watch that any later acquisition aborts, or `None` if this contender no longer has the lock.
     pub(super) async fn watch(&self) -> Result<Option<Watch<'static>>, ClientError> {
         let own_key = [LOCKS_KEY, b":", &self.field].concat();
-        // Older nodes change only the hash, as does every renewal of any lock.
-        let is_own_key_changed = self.node().inner.common.shared.level() >= State::KEPT_LOCKS;
-        let keys = [if is_own_key_changed { &own_key } else { LOCKS_KEY }];
-        let mut watch = Watch::start(&self.client.clone().connection, &keys).await?;
+        let mut watch = Watch::start(&self.client.clone().connection, &[own_key]).await?;
         let holder = watch.execute(&[b"HGET", LOCKS_KEY, &self.field]).await?;
         Ok((holder.as_str() == Some(&self.holder)).then_some(watch))
     }

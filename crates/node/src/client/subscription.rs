@@ -8,13 +8,11 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
+use quorate_engine::session::{Flow, Session};
+use quorate_engine::{Node, STOPPED, Stage};
 use quorate_resp::{Request, Value};
 
 use super::{Client, ClientError};
-use crate::node::Node;
-use crate::node::in_process::STOPPED;
-use crate::parts::Stage;
-use crate::session::{Flow, Session};
 
 /// A message that was published to a channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,7 +107,7 @@ impl Client {
                 "CLUSTERDOWN The node cannot replicate the subscription{cause}"
             )));
         }
-        let (client, stop) = (session.client_handle(), node.inner.tasks.stop_signal());
+        let (client, stop) = (session.client_handle(), node.stop_signal());
         let ended = Box::pin(async move {
             stop.run_until_cancelled(client.killed()).await;
             if stop.is_cancelled() { SubscriptionError::Stopped } else { SubscriptionError::Gap }

@@ -1,10 +1,10 @@
 //! The error of typed calls, which says what the application can do next.
 
+use quorate_engine::session::REMOVED;
+use quorate_engine::{STOPPED, STOPPING};
+
 use super::replies::Mismatch;
-use crate::node::client::ClientError;
-use crate::node::in_process::STOPPED;
-use crate::requests::batcher::STOPPING;
-use crate::session::REMOVED;
+use crate::client::ClientError;
 
 /// The codes with which a node rejects a command for the time being.
 const TEMPORARY_CODES: [&str; 5] = ["BUSY", "CLUSTERDOWN", "LOADING", "OOM", "MISCONF"];
