@@ -26,13 +26,12 @@ use crate::replication::health::NotReady;
 use crate::requests::chain::ChainLink;
 use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
 
-/// How long [`Backend::wait_for_start`] waits by default, and how often it polls.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
-const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a graceful shutdown waits for connections to write their last replies.
 const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node, as its sessions see it.
+///
+/// A method has a body here only if it is composed of the others, so that no implementation can inherit a stub.
 pub trait Backend: Send + Sync + 'static {
     /// Replicates and applies a group with at least one write, and returns all its replies.
     fn write(&self, group: RequestGroup) -> impl Future<Output = Result<Bytes, Failure>> + Send;
@@ -42,38 +41,24 @@ pub trait Backend: Send + Sync + 'static {
     fn submit(
         &self,
         group: RequestGroup,
-        _link: ChainLink,
-        _arrival: Arrival,
-    ) -> impl Future<Output = Result<Receipt, Failure>> + Send {
-        async move {
-            let (reply, receipt) = tokio::sync::oneshot::channel();
-            let _ = reply.send(Ok(self.write(group).await?));
-            Ok(receipt)
-        }
-    }
+        link: ChainLink,
+        arrival: Arrival,
+    ) -> impl Future<Output = Result<Receipt, Failure>> + Send;
 
     /// The second step: sends the submitted groups together.
-    fn send_submitted(&self) -> impl Future<Output = ()> + Send {
-        std::future::ready(())
-    }
+    fn send_submitted(&self) -> impl Future<Output = ()> + Send;
 
     /// The last step: turns the outcome of a submitted group into the one that its client may see.
     fn acknowledge(
         &self,
         outcome: Result<Bytes, Failure>,
-    ) -> impl Future<Output = Result<Bytes, Failure>> + Send {
-        std::future::ready(outcome)
-    }
+    ) -> impl Future<Output = Result<Bytes, Failure>> + Send;
 
     /// Returns whether a group that is submitted but not applied may write to one of these keys.
-    fn is_writing_to(&self, _keys: &[&[u8]]) -> bool {
-        false
-    }
+    fn is_writing_to(&self, keys: &[&[u8]]) -> bool;
 
     /// Returns whether the log is known to have space for every kind of write.
-    fn has_log_space(&self) -> bool {
-        false
-    }
+    fn has_log_space(&self) -> bool;
 
     /// Waits until reads on this node are as consistent as `mode` requires (by read index or lease). Returns the
     /// earliest time to read at.
@@ -88,44 +73,32 @@ pub trait Backend: Send + Sync + 'static {
     fn confirm_reads(
         &self,
         mode: ReadMode,
-        _reads: &[Slot],
-    ) -> impl Future<Output = Result<Millis, Failure>> + Send {
-        self.confirm_read(mode)
-    }
+        reads: &[Slot],
+    ) -> impl Future<Output = Result<Millis, Failure>> + Send;
 
     /// Runs `read` on the state, if reads that were received by `arrival` need no wait at all. Returns its result, the number
     /// of reads that it has evaluated, or else 0. For a node that serves.
     fn read_directly(
         &self,
-        _mode: ReadMode,
-        _arrival: tokio::time::Instant,
-        _read: impl FnOnce(&State, ReadTimes) -> usize,
-    ) -> usize {
-        0
-    }
+        mode: ReadMode,
+        arrival: tokio::time::Instant,
+        read: impl FnOnce(&State, ReadTimes) -> usize,
+    ) -> usize;
 
     /// Reads the node's monotonic clock.
-    fn now(&self) -> tokio::time::Instant {
-        tokio::time::Instant::now()
-    }
+    fn now(&self) -> tokio::time::Instant;
 
     /// Returns an upper bound of the leader's time, if a key may have expired by then without the log saying so yet. A
     /// read that touches such a key calls [`Backend::commit_tick`] first.
-    fn due_by(&self) -> Option<Millis> {
-        None
-    }
+    fn due_by(&self) -> Option<Millis>;
 
     /// Makes the leader log its current time, and returns once that entry is applied here. If that fails, cluster time
     /// stalls on all nodes, and the applied state stands.
-    fn commit_tick(&self) -> impl Future<Output = ()> + Send {
-        std::future::ready(())
-    }
+    fn commit_tick(&self) -> impl Future<Output = ()> + Send;
 
     /// Returns this node's estimate of cluster time, for display. It advances between entries. If it is unknown,
     /// callers fall back to the state's clock.
-    fn time(&self) -> Millis {
-        Millis(i64::MIN)
-    }
+    fn time(&self) -> Millis;
 
     /// Cancels the blocked request of a closed connection. Does not block.
     fn abandon(&self, ticket: Ticket);
@@ -134,12 +107,10 @@ pub trait Backend: Send + Sync + 'static {
     ///
     /// # Errors
     /// A node timeout has returned the element. The client must block again, until this deadline.
-    fn claim(&self, _ticket: Ticket) -> impl Future<Output = Result<(), Option<Millis>>> + Send {
-        std::future::ready(Ok(()))
-    }
+    fn claim(&self, ticket: Ticket) -> impl Future<Output = Result<(), Option<Millis>>> + Send;
 
     /// Acknowledges a pending delivery, or returns its element if it was not received. Does not block.
-    fn settle(&self, _ticket: Ticket, _is_received: bool) {}
+    fn settle(&self, ticket: Ticket, is_received: bool);
 
     /// Unblocks this node's clients through the log, before a shutdown. Does not block. They are disconnected,
     /// and an element that is popped for one meanwhile is normally put back.
@@ -147,9 +118,7 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Takes no further write from any client, and waits for the submitted ones for a bounded time. Each connection closes
     /// after their replies.
-    fn finish_writes(&self) -> impl Future<Output = ()> + Send {
-        async { self.context().clients.close() }
-    }
+    fn finish_writes(&self) -> impl Future<Output = ()> + Send;
 
     /// Waits for the tasks of draining connections, whose tracker is closed. After `drain_max`, they take no further request,
     /// and get a bounded time to answer their submitted writes. Returns how many were open at `drain_max`.
@@ -179,74 +148,45 @@ pub trait Backend: Send + Sync + 'static {
     fn is_stopping(&self) -> bool;
 
     /// Returns the default read mode of new connections.
-    fn read_mode(&self) -> ReadMode {
-        ReadMode::default()
-    }
+    fn read_mode(&self) -> ReadMode;
 
     /// Runs a function on the state under the read lock. This delays apply, so keep it short.
     fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R;
 
     /// Waits while many threads are blocked in [`Backend::with_state`], behind a long command. [`Backend::confirm_read`]
     /// ends with this wait.
-    fn wait_to_read(&self) -> impl Future<Output = ()> + Send {
-        std::future::ready(())
-    }
+    fn wait_to_read(&self) -> impl Future<Output = ()> + Send;
 
     /// Like [`Backend::with_state`], unless apply holds the lock for long. For callers that can do without the state.
-    fn try_with_state<R>(&self, _f: impl FnOnce(&State) -> R) -> Option<R> {
-        None
-    }
+    fn try_with_state<R>(&self, f: impl FnOnce(&State) -> R) -> Option<R>;
 
     /// Returns the counts that `INFO` shows. A real node does not wait for a long command.
-    fn data_summary(&self) -> DataSummary {
-        self.with_state(DataSummary::of)
-    }
+    fn data_summary(&self) -> DataSummary;
 
     /// Brings the context's settings and users up to date with the applied state. A real node takes no lock.
-    fn refresh_context(&self) {
-        self.with_state(|state| self.context().refresh(state));
-    }
+    fn refresh_context(&self);
 
     /// Waits, for a bounded time, until the node has started or never will.
-    fn wait_for_start(&self, wait: StartWait) -> impl Future<Output = ()> + Send {
-        async move {
-            let started = async {
-                while wait != StartWait::Short
-                    && matches!(self.admission(), Admission::Loading | Admission::NoLeader)
-                {
-                    tokio::time::sleep(START_POLL_INTERVAL).await;
-                }
-            };
-            // After the timeout, the caller finds that the node is still starting.
-            let _ = tokio::time::timeout(START_TIMEOUT, started).await;
-        }
-    }
+    fn wait_for_start(&self, wait: StartWait) -> impl Future<Output = ()> + Send;
 
     /// Returns the state that all sessions of the node share.
     fn context(&self) -> &ServerContext;
 
     /// Returns the `CLIENT LIST` lines of the other reachable nodes, filtered by type unless `kind` is empty.
-    fn clients_elsewhere(&self, _kind: &[u8]) -> impl Future<Output = String> + Send {
-        std::future::ready(String::new())
-    }
+    fn clients_elsewhere(&self, kind: &[u8]) -> impl Future<Output = String> + Send;
 
     /// Sends a client-related request to the node that has this client, or to all other nodes. Returns the sum of their
     /// replies; a missing reply counts as 0.
-    fn query_other_nodes(&self, _client: Option<u64>, _request: Bytes) -> impl Future<Output = i64> + Send {
-        std::future::ready(0)
-    }
+    fn query_other_nodes(&self, client: Option<u64>, request: Bytes) -> impl Future<Output = i64> + Send;
 
     /// Copies the other nodes' last reads of these keys, for their idle times. With `logs_keys` it then logs them, and with
     /// `logs_all` every node logs its last reads of all keys. It takes a bounded time.
-    #[doc(hidden)]
     fn collect_reads(
         &self,
-        _keys: Vec<(DbIndex, Bytes)>,
-        _logs_keys: bool,
-        _logs_all: bool,
-    ) -> impl Future<Output = ()> + Send {
-        std::future::ready(())
-    }
+        keys: Vec<(DbIndex, Bytes)>,
+        logs_keys: bool,
+        logs_all: bool,
+    ) -> impl Future<Output = ()> + Send;
 
     /// Returns whether requests are accepted now. Called for every request, so it must be as cheap as an atomic load.
     fn admission(&self) -> Admission;
@@ -255,12 +195,9 @@ pub trait Backend: Send + Sync + 'static {
     ///
     /// # Errors
     /// The reason why it cannot.
-    fn readiness(&self) -> Result<(), NotReady> {
-        Ok(())
-    }
+    fn readiness(&self) -> Result<(), NotReady>;
 
     /// Whether the node is out, so that its clients must use another one.
-    #[doc(hidden)]
     fn is_out(&self) -> bool {
         self.context().outage.stage() != Outage::None && self.readiness().is_err()
     }
@@ -270,9 +207,7 @@ pub trait Backend: Send + Sync + 'static {
     fn snapshot(&self) -> impl Future<Output = Result<(), String>> + Send;
 
     /// Like [`snapshot`](Self::snapshot), but may take longer in order to keep the latency of writes low.
-    fn snapshot_in_background(&self) -> impl Future<Output = Result<(), String>> + Send {
-        self.snapshot()
-    }
+    fn snapshot_in_background(&self) -> impl Future<Output = Result<(), String>> + Send;
 
     /// Waits until this node's acknowledged writes are fsynced on `others` other nodes, and locally if `here`, or until
     /// the deadline. Returns whether they are durable locally, and on how many other nodes: with
@@ -289,22 +224,16 @@ pub trait Backend: Send + Sync + 'static {
         &self,
         others: usize,
         until: Option<tokio::time::Instant>,
-    ) -> impl Future<Output = usize> + Send {
-        async move { self.durable(false, others, until).await.1 }
-    }
+    ) -> impl Future<Output = usize> + Send;
 
     /// Returns the durability of acknowledged writes, for `INFO`.
-    fn durability(&self) -> Durability {
-        Durability::default()
-    }
+    fn durability(&self) -> Durability;
 
     /// Starts a graceful shutdown. Does not block.
     fn shutdown(&self);
 
     /// Crashes a critical task (`DEBUG PANIC`). Returns false if no task has this name.
-    fn end_task(&self, _task: &str) -> bool {
-        false
-    }
+    fn end_task(&self, task: &str) -> bool;
 
     /// Returns the node's identity and statistics, for `INFO`, `ROLE` and similar commands.
     fn facts(&self) -> NodeFacts;

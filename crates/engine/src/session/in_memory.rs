@@ -13,21 +13,25 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Waker};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use quorate_commands::{Settings, State, Ticket};
 use quorate_keyspace::{DbIndex, Millis, Seed};
 use quorate_raft::{Committed, LogId, NodeId, Payload, StateMachine};
+use tokio::time::Instant;
 
-use super::backend::{Admission, Backend, NodeFacts, ReadMode};
+use super::backend::{Admission, Backend, NodeFacts, ReadMode, ReadTimes, StartWait};
 use super::context::ServerContext;
 use crate::apply::applier::Applier;
 use crate::apply::shared::SharedState;
+use crate::apply::summary::DataSummary;
 use crate::clients::blocked::{BlockedClients, Reader};
 use crate::clients::late_writes::rule::Arrival;
 use crate::clients::outage::Outage;
 use crate::host::clock::unix_time;
+use crate::membership::admin::Durability;
 use crate::replication::health::NotReady;
 use crate::requests::batcher::{Batcher, LeaderLink};
 use crate::requests::chain::ChainLink;
@@ -38,6 +42,9 @@ use quorate_machine::log::batch::{self, Origin, Timestamp};
 use quorate_machine::state::internal;
 
 const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: 1 };
+/// How long [`Backend::wait_for_start`] waits, and how often it polls.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A single node in memory.
 pub struct InMemoryBackend {
@@ -83,7 +90,7 @@ impl Log {
 
 impl fmt::Debug for InMemoryBackend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Solo").field("applied", &self.shared.applied()).finish_non_exhaustive()
+        f.debug_struct("InMemoryBackend").field("applied", &self.shared.applied()).finish_non_exhaustive()
     }
 }
 
@@ -269,7 +276,7 @@ fn now() -> Millis {
 
 impl Backend for InMemoryBackend {
     async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
-        let arrival = group.arrival(tokio::time::Instant::now());
+        let arrival = group.arrival(Instant::now());
         let receipt = self.submit(group, ChainLink::default(), arrival).await?;
         self.send_submitted().await;
         receipt.await.unwrap_or(Err(Failure::Unknown))
@@ -294,6 +301,10 @@ impl Backend for InMemoryBackend {
         self.apply_sent();
     }
 
+    async fn acknowledge(&self, outcome: Result<Bytes, Failure>) -> Result<Bytes, Failure> {
+        outcome
+    }
+
     fn is_writing_to(&self, keys: &[&[u8]]) -> bool {
         self.batcher.is_writing_to(keys)
     }
@@ -311,6 +322,31 @@ impl Backend for InMemoryBackend {
         }
     }
 
+    async fn confirm_reads(&self, mode: ReadMode, _reads: &[Slot]) -> Result<Millis, Failure> {
+        self.confirm_read(mode).await
+    }
+
+    /// Every read takes the general path, so that it counts in [`InMemoryBackend::rounds`] and can be made to fail.
+    fn read_directly(
+        &self,
+        _mode: ReadMode,
+        _arrival: Instant,
+        _read: impl FnOnce(&State, ReadTimes) -> usize,
+    ) -> usize {
+        0
+    }
+
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    /// Reads use the wall clock, so no expiry waits for the log.
+    fn due_by(&self) -> Option<Millis> {
+        None
+    }
+
+    async fn commit_tick(&self) {}
+
     fn time(&self) -> Millis {
         now()
     }
@@ -318,6 +354,10 @@ impl Backend for InMemoryBackend {
     fn abandon(&self, ticket: Ticket) {
         self.blocked_clients.abandon(ticket);
         self.apply_sent();
+    }
+
+    async fn claim(&self, _ticket: Ticket) -> Result<(), Option<Millis>> {
+        Ok(())
     }
 
     fn settle(&self, ticket: Ticket, is_received: bool) {
@@ -330,6 +370,10 @@ impl Backend for InMemoryBackend {
         self.apply_sent();
     }
 
+    async fn finish_writes(&self) {
+        self.context.clients.close();
+    }
+
     fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader {
         self.blocked_clients.readers().register(db, keys)
     }
@@ -338,17 +382,53 @@ impl Backend for InMemoryBackend {
         self.is_stopped() || self.blocked_clients.is_closing()
     }
 
+    fn read_mode(&self) -> ReadMode {
+        ReadMode::default()
+    }
+
     fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
         self.shared.read(|replicated| f(&replicated.state))
     }
+
+    async fn wait_to_read(&self) {}
 
     fn try_with_state<R>(&self, f: impl FnOnce(&State) -> R) -> Option<R> {
         (!self.is_applying.load(Relaxed)).then(|| self.with_state(f))
     }
 
+    fn data_summary(&self) -> DataSummary {
+        self.with_state(DataSummary::of)
+    }
+
+    fn refresh_context(&self) {
+        self.with_state(|state| self.context.refresh(state));
+    }
+
+    async fn wait_for_start(&self, wait: StartWait) {
+        let started = async {
+            while wait != StartWait::Short
+                && matches!(self.admission(), Admission::Loading | Admission::NoLeader)
+            {
+                tokio::time::sleep(START_POLL_INTERVAL).await;
+            }
+        };
+        // After the timeout, the caller finds that the node is still starting.
+        let _ = tokio::time::timeout(START_TIMEOUT, started).await;
+    }
+
     fn context(&self) -> &ServerContext {
         &self.context
     }
+
+    async fn clients_elsewhere(&self, _kind: &[u8]) -> String {
+        String::new()
+    }
+
+    async fn query_other_nodes(&self, _client: Option<u64>, _request: Bytes) -> i64 {
+        0
+    }
+
+    async fn collect_reads(&self, _keys: Vec<(DbIndex, Bytes)>, _logs_keys: bool, _logs_all: bool) {}
 
     fn admission(&self) -> Admission {
         *self.admission.lock()
@@ -365,12 +445,11 @@ impl Backend for InMemoryBackend {
         Ok(())
     }
 
-    async fn durable(
-        &self,
-        _here: bool,
-        others: usize,
-        until: Option<tokio::time::Instant>,
-    ) -> (bool, usize) {
+    async fn snapshot_in_background(&self) -> Result<(), String> {
+        self.snapshot().await
+    }
+
+    async fn durable(&self, _here: bool, others: usize, until: Option<Instant>) -> (bool, usize) {
         let count = || self.facts.lock().others().count();
         if count() < others {
             match until {
@@ -381,8 +460,20 @@ impl Backend for InMemoryBackend {
         (true, count())
     }
 
+    async fn replicated(&self, others: usize, until: Option<Instant>) -> usize {
+        self.durable(false, others, until).await.1
+    }
+
+    fn durability(&self) -> Durability {
+        Durability::default()
+    }
+
     fn shutdown(&self) {
         self.stopped.store(true, Relaxed);
+    }
+
+    fn end_task(&self, _task: &str) -> bool {
+        false
     }
 
     fn facts(&self) -> NodeFacts {
