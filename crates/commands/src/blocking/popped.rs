@@ -113,7 +113,7 @@ impl Write<'_> {
             BlockState::Forbidden | BlockState::Blocked(_) => unreachable!("there is no pending delivery"),
         };
         let (since, db, popped) = (self.now, self.db, vec![popped]);
-        self.state.hand_overs.add(PendingDelivery { ticket, node, incarnation, since, deadline, db, popped });
+        self.state.deliveries.add(PendingDelivery { ticket, node, incarnation, since, deadline, db, popped });
     }
 
     /// Returns the expiry of an existing key.

@@ -211,7 +211,7 @@ impl<D: UnblockSink> Unblocker<'_, D> {
         let is_blocked = matches!(write.block_state, BlockState::Blocked(_));
         self.sink.retried(self.state, &waiter, command, args);
         if !is_blocked {
-            if let Some(delivery) = self.state.hand_overs.get(ticket) {
+            if let Some(delivery) = self.state.deliveries.get(ticket) {
                 self.sink.delivery_pending(delivery);
             }
             self.end(ticket, UnblockOutcome::Reply(reply.take()));
@@ -256,18 +256,18 @@ impl<D: UnblockSink> Unblocker<'_, D> {
 
     /// Completes the pending deliveries that clients have received.
     pub fn ack_deliveries(&mut self, tickets: impl Iterator<Item = Ticket>) {
-        tickets.for_each(|ticket| drop(self.state.hand_overs.remove(ticket)));
+        tickets.for_each(|ticket| drop(self.state.deliveries.remove(ticket)));
     }
 
     /// Renews pending deliveries: their node is alive and about to send the replies.
     pub fn renew_deliveries(&mut self, tickets: impl Iterator<Item = Ticket>) {
         let now = self.state.clock;
-        tickets.for_each(|ticket| self.state.hand_overs.renew(ticket, now));
+        tickets.for_each(|ticket| self.state.deliveries.renew(ticket, now));
     }
 
     /// Puts undelivered data back, newest first. The caller must then serve the ready keys.
     pub fn put_back(&mut self, is_lost: impl Fn(&PendingDelivery) -> bool) {
-        let lost = self.state.hand_overs.remove_where(is_lost);
+        let lost = self.state.deliveries.remove_where(is_lost);
         if lost.is_empty() {
             return;
         }
@@ -279,7 +279,7 @@ impl<D: UnblockSink> Unblocker<'_, D> {
     /// Ends pending deliveries whose node can no longer report the outcome, as `blocking-pop-delivery` says.
     pub fn end_unconfirmed(&mut self, is_unconfirmed: impl Fn(&PendingDelivery) -> bool) {
         if self.state.settings.delivers_at_most_once() {
-            self.state.hand_overs.remove_where(is_unconfirmed);
+            self.state.deliveries.remove_where(is_unconfirmed);
         } else {
             self.put_back(is_unconfirmed);
         }
@@ -314,7 +314,7 @@ fn put_back(
 impl State {
     /// Ends all pending deliveries, as [`Unblocker::end_unconfirmed`] does.
     pub(crate) fn put_back_all(&mut self) {
-        let lost = self.hand_overs.remove_where(|_| true);
+        let lost = self.deliveries.remove_where(|_| true);
         if self.settings.delivers_at_most_once() {
             return;
         }

@@ -19,7 +19,7 @@ pub(crate) fn flushdb(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     check_flush_options(args)?;
     let (now, version) = (write.now, write.version);
     write.db_mut().flush(now, version);
-    write.state.hand_overs.flushed(Some(write.db));
+    write.state.deliveries.flushed(Some(write.db));
     reply.ok();
     Ok(())
 }
@@ -28,7 +28,7 @@ pub(crate) fn flushdb(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
 pub(crate) fn flushall(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     check_flush_options(args)?;
     write.state.keyspace.flush_all(write.now, write.version);
-    write.state.hand_overs.flushed(None);
+    write.state.deliveries.flushed(None);
     reply.ok();
     Ok(())
 }
@@ -47,7 +47,7 @@ pub(crate) fn swapdb(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
             write.events.fields_expired(&gone);
         }
         write.state.keyspace.swap(first, second, write.now, write.version);
-        write.state.hand_overs.swapped(first, second);
+        write.state.deliveries.swapped(first, second);
     }
     reply.ok();
     Ok(())

@@ -29,7 +29,7 @@ impl Checkpoint {
         } else {
             JournalCharge::ByChange
         });
-        let deliveries = write.state.hand_overs.capture();
+        let deliveries = write.state.deliveries.capture();
         Checkpoint { notifications: write.events.len(), rng: write.rng.clone(), deliveries }
     }
 
@@ -39,7 +39,7 @@ impl Checkpoint {
 
     pub(super) fn roll_back(self, write: &mut Write<'_>) {
         write.state.keyspace.roll_back();
-        write.state.hand_overs.restore(self.deliveries);
+        write.state.deliveries.restore(self.deliveries);
         write.events.truncate(self.notifications);
         *write.rng = self.rng;
     }

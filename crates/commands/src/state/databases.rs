@@ -29,7 +29,7 @@ impl State {
         }
         let with_keys = self.keyspace.dbs().filter(|(_, db)| !db.is_empty()).map(|(index, _)| index);
         let with_clients = self.waiters.iter().map(|(_, waiter)| waiter.db);
-        let with_deliveries = self.hand_overs.iter().map(|delivery| delivery.db);
+        let with_deliveries = self.deliveries.iter().map(|delivery| delivery.db);
         match with_keys.chain(with_clients).chain(with_deliveries).max() {
             Some(db) if db.index() >= count => {
                 let reason = format!(

@@ -18,7 +18,7 @@ impl State {
     pub fn fork(&self) -> Option<State> {
         // At lower levels a script can notice its budget, and an abort is not reported as such.
         let is_possible = self.feature_level >= State::SCRIPT_ROLLBACK
-            && self.waiters.len() + self.hand_overs.len() <= COPIED_MAX;
+            && self.waiters.len() + self.deliveries.len() <= COPIED_MAX;
         is_possible.then(|| State {
             keyspace: self.keyspace.fork(SHORT_WORK_BYTES_MAX),
             settings: self.settings.clone(),
@@ -26,7 +26,7 @@ impl State {
             users: self.users.clone(),
             subscriptions: self.subscriptions.clone(),
             waiters: self.waiters.clone(),
-            hand_overs: self.hand_overs.clone(),
+            deliveries: self.deliveries.clone(),
             ..*self
         })
     }

@@ -334,7 +334,7 @@ impl StateDecoder {
             users,
             subscriptions,
             waiters,
-            hand_overs: deliveries,
+            deliveries,
             clock,
             feature_level,
             memory: crate::MemoryCeiling::default(),

@@ -41,8 +41,8 @@ pub struct State {
     pub subscriptions: Subscriptions,
     /// The blocked clients.
     pub waiters: Waiters,
-    /// The pending deliveries of blocking commands. The library has released this name.
-    pub hand_overs: PendingDeliveries,
+    /// The pending deliveries of blocking commands.
+    pub deliveries: PendingDeliveries,
     /// The cluster time of the last batch.
     pub clock: Millis,
     /// The cluster's feature level at the last batch. It gates behaviour that older nodes do not share.
@@ -53,10 +53,6 @@ pub struct State {
 }
 
 impl State {
-    /// The released name of [`State::PENDING_DELIVERIES`].
-    #[doc(hidden)]
-    pub const HAND_OVERS: u32 = State::PENDING_DELIVERIES;
-
     /// The accounted size of an empty state, about that of an empty Redis. It is the same on every node, and counts
     /// towards `used_memory` and the memory limit.
     pub const BASE_BYTES: usize = 1 << 20;
@@ -70,7 +66,7 @@ impl State {
             users: Users::default(),
             subscriptions: Subscriptions::default(),
             waiters: Waiters::default(),
-            hand_overs: PendingDeliveries::default(),
+            deliveries: PendingDeliveries::default(),
             clock: Millis::default(),
             feature_level: u32::MAX,
             memory: MemoryCeiling::default(),
@@ -117,7 +113,7 @@ impl State {
 
     /// Returns the memory that counts towards the limit: data, pending deliveries and [`State::BASE_BYTES`].
     pub fn used_bytes(&self) -> usize {
-        State::BASE_BYTES + self.keyspace.memory_bytes() + self.hand_overs.bytes()
+        State::BASE_BYTES + self.keyspace.memory_bytes() + self.deliveries.bytes()
     }
 
     /// Takes a copy-on-write snapshot in constant time. Drop it outside the apply task.
@@ -129,7 +125,7 @@ impl State {
             users: self.users.clone(),
             subscriptions: self.subscriptions.clone(),
             waiters: self.waiters.capture(),
-            deliveries: self.hand_overs.capture(),
+            deliveries: self.deliveries.capture(),
             clock: self.clock,
         }
     }

@@ -94,10 +94,10 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
         kept.extend(state.keyspace.capture().encode());
         let read = State::decode(&kept).expect("the released format");
         assert_eq!(read.scripts, state.scripts);
-        assert!(read.hand_overs.iter().eq(state.hand_overs.iter()));
+        assert!(read.deliveries.iter().eq(state.deliveries.iter()));
     };
     let mut state = State::new(Seed([3; 16]));
-    state.hand_overs.add_samples();
+    state.deliveries.add_samples();
     check(&state, "fixtures/v2/state-head.txt");
 
     let add_library = |state: &mut State, level: u32, name: &str, function: &str| {

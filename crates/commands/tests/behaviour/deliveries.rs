@@ -8,7 +8,7 @@ use crate::blocking::Harness;
 impl Harness {
     /// Returns the tickets of the pending deliveries, in order.
     fn pending(&self) -> Vec<Ticket> {
-        self.state.hand_overs.iter().map(|one| one.ticket).collect()
+        self.state.deliveries.iter().map(|one| one.ticket).collect()
     }
 
     /// Puts back the matching deliveries, and serves blocked clients.
@@ -37,8 +37,8 @@ impl Harness {
             self.put_back(|_| true);
             assert_eq!(look(self), was, "{pop}, put back");
         }
-        assert!(self.state.hand_overs.is_empty());
-        assert_eq!(self.state.hand_overs.bytes(), 0);
+        assert!(self.state.deliveries.is_empty());
+        assert_eq!(self.state.deliveries.bytes(), 0);
     }
 }
 

@@ -87,7 +87,7 @@ impl Machine {
 
     fn observe(&mut self) -> Observed {
         let used_bytes = self.state.used_bytes();
-        let State { keyspace, waiters, hand_overs: deliveries, .. } = &mut self.state;
+        let State { keyspace, waiters, deliveries, .. } = &mut self.state;
         let lens = |db| (keyspace.db(db).expiring_len(), keyspace.db(db).expiring_fields_len());
         Observed {
             digest: keyspace.digest(),
@@ -99,7 +99,7 @@ impl Machine {
             followed: keyspace.take_feed_changes(),
             woken: DbIndex::all().take(DATABASES).map(|db| keyspace.db_mut(db).take_ready_keys()).collect(),
             waiters: waiters.iter().map(|(ticket, _)| ticket).collect(),
-            deliveries: deliveries.iter().map(|one| deliveries.get(one.ticket).cloned()).collect(),
+            deliveries.iter().map(|one| deliveries.get(one.ticket).cloned()).collect(),
             random: self.rng.next_u64(),
         }
     }

@@ -199,7 +199,7 @@ impl StateMachine for Applier {
             self.shared.durability.publish(&replicated.state.settings);
             // Sessions use a copy of the settings and users.
             self.context.refresh(&replicated.state);
-            let State { waiters, hand_overs: deliveries, keyspace, .. } = &mut replicated.state;
+            let State { waiters, deliveries, keyspace, .. } = &mut replicated.state;
             self.blocked.on_snapshot_installed(self.batcher.origin(), waiters, keyspace);
             self.batcher.acks().on_snapshot_installed(deliveries.iter());
             self.context.replicas.mark_all_dirty(old_dbs.into_iter().chain(keyspace.indexes_to_flush()));

@@ -223,8 +223,8 @@ impl<'a> ClientFrontend<'a> {
                 command.restore_passwords(&request, reply, start);
             }
             slot => {
-                if let Slot::Wait { seat, style, .. } = slot {
-                    self.handle = Some((seat, style));
+                if let Slot::Wait { handle, style, .. } = slot {
+                    self.handle = Some((handle, style));
                 }
                 batch.run_next(self, reply, |_, _, _, _| {})?;
                 self.handle = None;

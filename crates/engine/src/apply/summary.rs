@@ -41,7 +41,7 @@ impl DataSummary {
             data_bytes: keyspace.memory_bytes() as u64,
             ceiling_bytes: state.memory.ceiling(),
             blocked_clients: state.waiters.len(),
-            pending_deliveries: state.hand_overs.len(),
+            pending_deliveries: state.deliveries.len(),
             awaited_keys: keyspace.indexes().map(|db| keyspace.db(db).awaited_len()).sum(),
             databases: keyspace.indexes().map(sizes).filter(|(_, [keys, ..], _)| *keys > 0).collect(),
             clock: state.clock,

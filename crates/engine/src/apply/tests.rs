@@ -118,8 +118,8 @@ fn slot(part: &Part, state: &State) -> Slot {
                 }
                 Route::Write(_) if command.flags.has(Flag::Blocking) => {
                     let client = Arc::<ClientRegistry>::default().register(ClientOrigin::default()).handle();
-                    let seat = BlockedClientHandle { deadline: None, client, wake: oneshot::channel().0 };
-                    Slot::Wait { db, command, request, style, seat }
+                    let handle = BlockedClientHandle { deadline: None, client, wake: oneshot::channel().0 };
+                    Slot::Wait { db, command, request, style, handle }
                 }
                 Route::Write(_) => Slot::Write { db, command, request, style, caller: None },
                 _ => Slot::Read { db, command, request, style, caller: None },
@@ -200,7 +200,7 @@ impl TestNode {
 
 /// Builds delivery acks: some deliveries are received, some lost.
 fn acks(state: &State, number: usize) -> Slot {
-    let open = state.hand_overs.iter().enumerate().filter(|(i, _)| !(i + number).is_multiple_of(3));
+    let open = state.deliveries.iter().enumerate().filter(|(i, _)| !(i + number).is_multiple_of(3));
     let acks: Vec<_> = open.map(|(i, one)| (one.ticket, (i + number) % 3 == 1)).collect();
     Slot::Internal(ack_deliveries(&acks))
 }

@@ -208,7 +208,7 @@ impl ServerContext {
         let result = run();
         let took = started.elapsed();
         if took >= threshold {
-            self.delays.record(event, took);
+            self.latency_monitor.record(event, took);
         }
         result
     }
@@ -241,7 +241,7 @@ impl ServerContext {
         }
         let tunables = self.tunables();
         if tunables.delay_min.is_some_and(|least| took >= least) {
-            self.delays.record(latency::event_of(command), took);
+            self.latency_monitor.record(latency::event_of(command), took);
         }
         let is_slow = tunables.slow.is_some_and(|slow| took >= slow);
         if is_slow && !command.flags.has(Flag::SkipSlowlog) {

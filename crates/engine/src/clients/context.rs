@@ -15,7 +15,6 @@ use quorate_commands::{Command, Settings, State, Users};
 use super::host_hooks::HostHooks;
 use super::key_access::KeyAccesses;
 use super::key_sampler::KeySampler;
-use super::late_writes::stalls::Stalls;
 use super::latency::LatencyMonitor;
 use super::long_commands::LongCommands;
 use super::node_memory::NodeMemory;
@@ -66,13 +65,10 @@ pub struct ServerContext {
     pub stats: Stats,
     /// `CLIENT PAUSE`.
     pub pause: Pause,
-    /// The released path to the stalls of [`ServerContext::clients`].
-    #[doc(hidden)]
-    pub stalls: Arc<Stalls>,
     /// The slow log.
     pub slowlog: Slowlog,
     /// The latency monitor.
-    pub delays: LatencyMonitor,
+    pub latency_monitor: LatencyMonitor,
     /// The node's own settings, fixed at start.
     pub node_settings: Settings,
     /// When the node started.
@@ -170,11 +166,10 @@ impl ServerContext {
             notifications: Arc::new(Notifications::new(Arc::clone(&clients))),
             replicas: Arc::new(RedisReplicas::new(Arc::clone(&clients.memory))),
             stats: Stats::new(Arc::clone(&clients.incidents)),
-            stalls: Arc::clone(&clients.stalls),
             clients,
             pause: Pause::default(),
             slowlog: Slowlog::default(),
-            delays: LatencyMonitor::default(),
+            latency_monitor: LatencyMonitor::default(),
             node_settings,
             started: Instant::now(),
             memory: NodeMemory::default(),

@@ -48,7 +48,7 @@ pub struct ClientRegistry {
     pub(crate) limit_disconnections: LimitDisconnections,
     pub(crate) incidents: Arc<IncidentLog>,
     pub(crate) outcomes: OutcomeLog,
-    pub(crate) stalls: Arc<Stalls>,
+    pub stalls: Arc<Stalls>,
     pub(crate) memory: Arc<ClientMemory>,
 }
 

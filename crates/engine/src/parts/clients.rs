@@ -158,7 +158,7 @@ async fn propose_node_timeouts(part: Arc<Clients>, raft: Raft, leader: Arc<Leade
         }
         // For each origin: whether it has blocked clients, or only pending deliveries.
         let origins = |replicated: &Replicated| -> BTreeMap<Origin, bool> {
-            let State { waiters, hand_overs: deliveries, .. } = &replicated.state;
+            let State { waiters, deliveries, .. } = &replicated.state;
             let pending = deliveries.iter().map(|one| ((one.node, one.incarnation), false));
             let waiting = waiters.iter().map(|(_, waiter)| ((waiter.node, waiter.incarnation), true));
             let all = pending.chain(waiting);

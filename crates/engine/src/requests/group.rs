@@ -15,8 +15,6 @@ use quorate_resp::Request;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-#[doc(hidden)]
-pub use self::{BlockedClientHandle as Seat, RequestGroup as Group};
 pub use crate::clients::blocked::{BlockedClientHandle, Wake};
 use crate::clients::late_writes::rule::Arrival;
 use crate::clients::notifications::Action;
@@ -54,7 +52,7 @@ pub enum Slot {
         /// How to write the reply.
         style: Style,
         /// The handle that wakes the client.
-        seat: BlockedClientHandle,
+        handle: BlockedClientHandle,
     },
     /// Unblocks a waiter, through the log. The reply is 1, or 0 if it was no longer blocked.
     Unblock {
@@ -99,7 +97,7 @@ impl Slot {
                 let args = hashed.as_ref().unwrap_or(request).args();
                 batch.push(*db, caller.as_ref().map(|user| &user.name()[..]), args);
             }
-            Slot::Wait { db, request, seat, .. } => match seat.deadline {
+            Slot::Wait { db, request, handle, .. } => match handle.deadline {
                 None => batch.push(*db, None, request.args()),
                 Some(deadline) => batch.push_reblock(*db, deadline, request.args()),
             },

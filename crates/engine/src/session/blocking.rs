@@ -120,7 +120,7 @@ impl<B: Backend> Session<B> {
                 command,
                 request: request.clone(),
                 style,
-                seat: BlockedClientHandle { deadline, client, wake },
+                handle: BlockedClientHandle { deadline, client, wake },
             };
             let output = match self.backend.write(RequestGroup::of(self.client.handle(), vec![slot])).await {
                 Ok(reply) if !reply.is_empty() => reply,

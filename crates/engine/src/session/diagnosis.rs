@@ -21,12 +21,12 @@ impl<B: Backend> Session<B> {
     }
 
     pub(super) fn latency_doctor(&mut self) {
-        let report = latency::report(&self.backend.context().delays.all(), self.tunables.delay_min);
+        let report = latency::report(&self.backend.context().latency_monitor.all(), self.tunables.delay_min);
         self.output.reply.verbatim("txt", report.as_bytes());
     }
 
     pub(super) fn latency_graph(&mut self, args: Args<'_>) -> Result<(), Error> {
-        let Some((event, series)) = self.backend.context().delays.series(&args[2]) else {
+        let Some((event, series)) = self.backend.context().latency_monitor.series(&args[2]) else {
             let event = String::from_utf8_lossy(&args[2]);
             return Err(Error::text(format!("ERR No samples available for event '{event}'")));
         };
@@ -35,7 +35,7 @@ impl<B: Backend> Session<B> {
     }
 
     pub(super) fn latency_reset(&mut self, args: Args<'_>) {
-        let removed = self.backend.context().delays.reset(args.from(2));
+        let removed = self.backend.context().latency_monitor.reset(args.from(2));
         self.output.reply.count(removed);
     }
 
@@ -63,7 +63,7 @@ impl<B: Backend> Session<B> {
     }
 
     pub(super) fn latency_history(&mut self, event: &[u8]) {
-        let found = self.backend.context().delays.series(event);
+        let found = self.backend.context().latency_monitor.series(event);
         let samples: Vec<_> = found.iter().flat_map(|(_, series)| series.samples()).collect();
         self.output.reply.array(samples.len());
         for sample in samples {
@@ -74,7 +74,7 @@ impl<B: Backend> Session<B> {
     }
 
     pub(super) fn latency_latest(&mut self) {
-        let events = self.backend.context().delays.all();
+        let events = self.backend.context().latency_monitor.all();
         self.output.reply.array(events.len());
         for (event, series) in events {
             let latest = series.latest();

@@ -203,7 +203,7 @@ impl<'a> Batch<'a> {
         if let Some(ticket) = ticket {
             assert!(ticket.0 == self.version.0, "a blocked command has its request's version");
             frontend.emit(Effect::Blocked(ticket));
-        } else if let Some(delivery) = self.state.hand_overs.get(Ticket(self.version.0)) {
+        } else if let Some(delivery) = self.state.deliveries.get(Ticket(self.version.0)) {
             frontend.emit(Effect::Popped(delivery));
         }
         self.serve_waiters(frontend);

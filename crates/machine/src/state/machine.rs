@@ -193,7 +193,7 @@ impl<'a, F: Frontend> Entry<'a, F> {
         let is_gone = |node, incarnation| node == origin.node.0 && incarnation <= origin.incarnation;
         let is_lost = |delivery: &PendingDelivery| is_gone(delivery.node, delivery.incarnation);
         // Put back all at once, to keep their order, and only when the node can no longer be writing any to a client.
-        let State { hand_overs: deliveries, clock, .. } = &self.replicated.state;
+        let State { deliveries, clock, .. } = &self.replicated.state;
         let newest = deliveries.iter().filter(|delivery| is_lost(delivery)).map(|lost| lost.since.0).max();
         let is_over =
             clock.0.saturating_sub(newest.unwrap_or(i64::MAX)) >= PUT_BACK_TIMEOUT.as_millis() as i64;

@@ -327,7 +327,7 @@ async fn deliver_messages<B: Backend>(shared: Arc<Shared<B>>) {
 
 /// Lets the node notice when long reads keep it from reading its sockets.
 async fn watch_threads<B: Backend>(shared: Arc<Shared<B>>) {
-    let watch = shared.backend.context().stalls.watch_connection_threads();
+    let watch = shared.backend.context().clients.stalls.watch_connection_threads();
     shared.stop.drain.run_until_cancelled(watch).await;
 }
 

@@ -375,7 +375,7 @@ impl Run {
             node.applied() == self.invariants.applied_anywhere()
                 && node.pipeline_gauges() == Default::default()
                 && node
-                    .with_state(|state| state.waiters.iter().count() + state.hand_overs.iter().count() == 0)
+                    .with_state(|state| state.waiters.iter().count() + state.deliveries.iter().count() == 0)
         };
         self.nodes().filter(is_settled).count() == self.nodes as usize
     }

@@ -47,7 +47,7 @@ fn sample() -> State {
         let keys = if ticket == 0 { 1..3 } else { 7..9 };
         state.waiters.add_sample(&mut state.keyspace, ticket as u64 + 7, &args, keys);
     }
-    state.hand_overs.add_samples();
+    state.deliveries.add_samples();
     for number in 0..100 {
         let key = format!("key:{number}");
         let db = state.keyspace.db_mut(DbIndex::ZERO);
@@ -68,8 +68,8 @@ fn snapshot_round_trip() {
     assert_eq!(restored.subscriptions, state.subscriptions);
     assert_eq!(restored.clock, state.clock);
     assert!(restored.waiters.iter().eq(state.waiters.iter()));
-    assert!(restored.hand_overs.iter().eq(state.hand_overs.iter()));
-    assert_eq!(restored.hand_overs.bytes(), state.hand_overs.bytes());
+    assert!(restored.deliveries.iter().eq(state.deliveries.iter()));
+    assert_eq!(restored.deliveries.bytes(), state.deliveries.bytes());
     assert_eq!(restored.waiters.next_deadline(), state.waiters.next_deadline());
     assert_eq!(restored.digest(), state.digest());
     assert!(restored.capture().encode().eq(blocks));
@@ -85,7 +85,7 @@ fn the_digest_covers_every_part() {
         State { users: Users::default(), ..sample() }.digest(),
         State { subscriptions: Subscriptions::default(), ..sample() }.digest(),
         State { waiters: Waiters::default(), ..sample() }.digest(),
-        State { hand_overs: PendingDeliveries::default(), ..sample() }.digest(),
+        State { deliveries: PendingDeliveries::default(), ..sample() }.digest(),
         State { keyspace: Keyspace::new(Seed([3; 16])), ..sample() }.digest(),
     ];
     for (i, digest) in digests.iter().enumerate() {

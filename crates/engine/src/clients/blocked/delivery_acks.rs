@@ -213,7 +213,7 @@ mod tests {
     async fn each_delivery_is_acked_once() {
         let (acks, state) = (DeliveryAcks::new(ORIGIN), given(1..5));
         acks.on_batch_applied(Instant::now());
-        state.hand_overs.iter().for_each(|one| acks.add_pending(one));
+        state.deliveries.iter().for_each(|one| acks.add_pending(one));
         assert_eq!(acks.take(), None, "nothing is known yet");
         acks.ack(Ticket(1), true);
         acks.ack(Ticket(1), false);
@@ -230,7 +230,7 @@ mod tests {
         assert!(!acks.is_empty(), "two deliveries are pending");
         // Tickets 3 and 4 in the snapshot are known; 5 and 6 were served in skipped entries.
         acks.ack(Ticket(3), true);
-        acks.on_snapshot_installed(given(3..7).hand_overs.iter());
+        acks.on_snapshot_installed(given(3..7).deliveries.iter());
         let batch = [(Ticket(3), true), (Ticket(5), false), (Ticket(6), false)];
         assert_eq!(acks.take(), Some(ack_deliveries(&batch)));
         acks.ack(Ticket(4), true);
@@ -241,7 +241,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_provably_fresh_deliveries_are_written() {
         let (acks, state) = (DeliveryAcks::new(ORIGIN), given(1..4));
-        let give = |ticket| acks.add_pending(state.hand_overs.get(Ticket(ticket)).expect("it is open"));
+        let give = |ticket| acks.add_pending(state.deliveries.get(Ticket(ticket)).expect("it is open"));
         give(1);
         assert!(!acks.is_fresh(Ticket(1)), "no batch of this node was applied");
         acks.on_batch_applied(Instant::now());

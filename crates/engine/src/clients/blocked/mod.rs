@@ -327,12 +327,12 @@ mod tests {
         let (waits, registry) = (BlockedClients::default(), Arc::<ClientRegistry>::default());
         let block = |ticket| {
             let (wake, woken) = oneshot::channel();
-            let seat = BlockedClientHandle {
+            let handle = BlockedClientHandle {
                 deadline: None,
                 client: registry.register(ClientOrigin::default()).handle(),
                 wake,
             };
-            waits.register(ticket, Some((seat, Style { protocol: Protocol::Resp2, silent: false })));
+            waits.register(ticket, Some((handle, Style { protocol: Protocol::Resp2, silent: false })));
             woken
         };
         waits.dismiss();

@@ -83,7 +83,7 @@ impl Replication {
             let renewal = internal::renew_delivery(ticket);
             let is_renewed = self.batcher.write_internal(renewal).await.is_ok();
             if !is_renewed
-                || !self.shared.read(|replicated| replicated.state.hand_overs.get(ticket).is_some())
+                || !self.shared.read(|replicated| replicated.state.deliveries.get(ticket).is_some())
             {
                 return Err(acks.give_up(ticket));
             }
