@@ -14,14 +14,14 @@ use crate::{Args, Command, Error, Read, State};
 /// Starts an entry whose timestamp is `micros`, after [`State::begin`].
 pub fn begin_entry(state: &mut State, micros: i64) {
     if state.feature_level >= State::UNIQUE_TIME {
-        state.scripts.time_micros = state.scripts.time_micros.max(micros.saturating_sub(1));
+        state.time_micros = state.time_micros.max(micros.saturating_sub(1));
     }
 }
 
 /// Gives a script or transaction its own time, and returns that. `now` is the timestamp of its entry.
 pub fn advance(state: &mut State, now: Millis) -> i64 {
     if state.feature_level >= State::UNIQUE_TIME {
-        state.scripts.time_micros = state.scripts.time_micros.saturating_add(1).max(to_micros(now));
+        state.time_micros = state.time_micros.saturating_add(1).max(to_micros(now));
     }
     in_log(state, now)
 }
@@ -29,7 +29,7 @@ pub fn advance(state: &mut State, now: Millis) -> i64 {
 /// Moves cluster time back, for a restore.
 pub fn rewind(state: &mut State, to: Millis) {
     state.clock = to;
-    state.scripts.time_micros = 0;
+    state.time_micros = 0;
 }
 
 /// Returns whether a command is `TIME`, which reads no key.
@@ -40,7 +40,7 @@ pub fn is_time(command: &Command) -> bool {
 
 /// Returns the time that was taken last, but at least `now`.
 pub(crate) fn in_log(state: &State, now: Millis) -> i64 {
-    state.scripts.time_micros.max(to_micros(now))
+    state.time_micros.max(to_micros(now))
 }
 
 /// Returns the time of a request that only one node runs.

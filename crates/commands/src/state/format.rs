@@ -154,7 +154,7 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     let mut head = vec![HEADER];
     head.extend_from_slice(MAGIC);
     let version = match snapshot.scripts.libraries().map(|library| library_kind(library.runtime)).max() {
-        _ if snapshot.scripts.time_micros != 0 => VERSION_WITH_TIME,
+        _ if snapshot.time_micros != 0 => VERSION_WITH_TIME,
         _ if snapshot.scripts.codes(CacheKind::Evaluated).next().is_some() => VERSION_WITH_EVAL_CACHE,
         // Each of these kinds came with the version of its number.
         Some(kind @ LIBRARY_V2..) => u16::from(kind),
@@ -164,7 +164,7 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     head.extend_from_slice(&version.to_le_bytes());
     head.extend_from_slice(&snapshot.clock.0.to_le_bytes());
     if version >= VERSION_WITH_TIME {
-        head.extend_from_slice(&snapshot.scripts.time_micros.to_le_bytes());
+        head.extend_from_slice(&snapshot.time_micros.to_le_bytes());
     }
     let mut blocks = vec![head];
     let mut block = vec![SETTINGS];
@@ -272,6 +272,7 @@ fn push_code(blocks: &mut Vec<Vec<u8>>, kind: u8, code: &[u8]) {
 #[derive(Debug, Default)]
 pub struct StateDecoder {
     clock: Option<Millis>,
+    time_micros: i64,
     settings: Settings,
     scripts: Scripts,
     /// `None` until the first users block.
@@ -298,7 +299,7 @@ impl StateDecoder {
         match (self.clock, block.split_first()) {
             (None, Some((&HEADER, head))) => {
                 let (clock, time_micros) = read_header(head)?;
-                (self.clock, self.scripts.time_micros) = (Some(clock), time_micros);
+                (self.clock, self.time_micros) = (Some(clock), time_micros);
             }
             (None, _) => return Err(DecodeError::NoSnapshot),
             (Some(_), Some((&SETTINGS, records))) => self.read_settings(records)?,
@@ -336,6 +337,7 @@ impl StateDecoder {
             waiters,
             deliveries,
             clock,
+            time_micros: self.time_micros,
             feature_level,
             memory: crate::MemoryCeiling::default(),
         })

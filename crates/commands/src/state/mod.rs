@@ -45,6 +45,8 @@ pub struct State {
     pub deliveries: PendingDeliveries,
     /// The cluster time of the last batch.
     pub clock: Millis,
+    /// The last time that a script or transaction has taken, or 0: see [`crate::time`].
+    pub(crate) time_micros: i64,
     /// The cluster's feature level at the last batch. It gates behaviour that older nodes do not share.
     /// [`State::begin`] sets it, and snapshots omit it.
     pub feature_level: u32,
@@ -68,6 +70,7 @@ impl State {
             waiters: Waiters::default(),
             deliveries: PendingDeliveries::default(),
             clock: Millis::default(),
+            time_micros: 0,
             feature_level: u32::MAX,
             memory: MemoryCeiling::default(),
         }
@@ -127,6 +130,7 @@ impl State {
             waiters: self.waiters.capture(),
             deliveries: self.deliveries.capture(),
             clock: self.clock,
+            time_micros: self.time_micros,
         }
     }
 
@@ -167,6 +171,7 @@ pub struct StateSnapshot {
     waiters: CowTree<QueuedWaiter>,
     deliveries: CowTree<DeliveryItem>,
     clock: Millis,
+    time_micros: i64,
 }
 
 impl StateSnapshot {

@@ -114,6 +114,6 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
     let script = Script { code: b"return 1"[..].into(), flags: None };
     state.scripts.cache(CacheKind::Evaluated, &quorate_script::sha1_hex(&script.code), Arc::new(script));
     check(&state, "fixtures/v5/state-head.txt");
-    state.scripts.time_micros = 1_700_000_000_123_456;
+    state.time_micros = 1_700_000_000_123_456;
     check(&state, "fixtures/v6/state-head.txt");
 }

@@ -70,9 +70,6 @@ pub struct Scripts {
     /// By [`CacheKind`].
     caches: [Cache; 2],
     libraries: Arc<Libraries>,
-    /// The last time that a script or transaction has taken, or 0: see [`crate::time`]. The library has released all
-    /// fields of [`State`](crate::State), so it cannot be one of those.
-    pub(crate) time_micros: i64,
 }
 
 /// Copy-on-write in small parts, because a dry run adds its scripts to a clone.
