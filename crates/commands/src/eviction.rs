@@ -151,7 +151,6 @@ impl State {
     }
 
     /// Whether the settings allow this key to be evicted, however much memory is free now.
-    #[doc(hidden)]
     pub fn may_evict(&self, entry: &Entry) -> bool {
         // A pending entry may bring a ceiling, or the feature level from which it evicts.
         policy(&self.settings).is_some_and(|(among, _)| among == Candidates::All || entry.expires().is_some())

@@ -17,9 +17,8 @@ pub struct Feature {
 }
 
 macro_rules! levels {
-    ($($(#[$attribute:meta])* $level:literal { $($(#[doc = $doc:literal])+ $name:ident;)+ })+) => {
+    ($($level:literal { $($(#[doc = $doc:literal])+ $name:ident;)+ })+) => {
         $(
-            $(#[$attribute])*
             impl State {
                 $($(#[doc = $doc])+ pub const $name: u32 = $level;)+
             }
@@ -34,7 +33,6 @@ macro_rules! levels {
 /// The highest feature level that this binary supports.
 pub const FEATURE_LEVEL_MAX: u32 = FEATURES[FEATURES.len() - 1].level;
 
-// A level after 8 needs `#[doc(hidden)]`, or the library would guarantee its constants.
 levels! {
     2 {
         /// [Pending deliveries](decisions/0024-pending-deliveries.md): an element that a blocking command has popped
@@ -153,7 +151,6 @@ levels! {
         /// its expiry, and `DUMP` omits the deduplication records that `RESTORE` would reject.
         LOWERED_STREAM_IDS;
     }
-    #[doc(hidden)]
     9 {
         /// Each script and transaction has [its own `TIME`](decisions/0025-cluster-time.md#time), in microseconds. The
         /// snapshot's settings have version 6.

@@ -84,7 +84,6 @@ pub use config::write_config;
 pub use context::{Lookups, Read, UsedInputs, Write, WriteContext, read, read_within, write, write_or_block};
 pub use error::Error;
 pub use events::{Event, EventClass, EventClasses, Events, Message, PubsubEvent};
-#[doc(hidden)]
 pub use eviction::LOCKS_KEY;
 pub use eviction::{Evicted, EvictedWithoutTtl, tracks_reads};
 pub use introspection::syntax;

@@ -44,13 +44,11 @@ pub trait LocalNode: fmt::Debug {
     fn record_access(&self, _db: DbIndex, _key: &[u8]) {}
 
     /// Returns the newest key version and the time up to which a node may have forgotten its reads.
-    #[doc(hidden)]
     fn forgotten_reads(&self) -> Option<(Version, Millis)> {
         None
     }
 
     /// Returns the microseconds for a reply to `TIME`, which are at least `least`.
-    #[doc(hidden)]
     fn report_time(&self, least: i64) -> i64 {
         least
     }

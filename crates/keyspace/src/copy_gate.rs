@@ -3,7 +3,6 @@
 //! Invariant: a gate decides only when a change happens, never whether or how.
 
 use std::fmt;
-use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use crate::{Keyspace, StringValue};
@@ -14,7 +13,7 @@ const CHANGES_PER_PASS: u32 = 16;
 const STRING_BYTES_MIN: usize = 1 << 20;
 
 /// Delays changes that would copy what a snapshot shares, while the copies do not fit into memory.
-pub trait CopyGate: fmt::Debug + Send + Sync + RefUnwindSafe {
+pub trait CopyGate: fmt::Debug + Send + Sync {
     /// Called before some of the ordinary changes. May block.
     fn before_changes(&self);
 

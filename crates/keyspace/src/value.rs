@@ -318,7 +318,6 @@ impl Entry {
     }
 
     /// Like [`Entry::mark_read`], for a read on another node. A later mark stays.
-    #[doc(hidden)]
     pub fn mark_earlier_read(&self, then: Millis) {
         self.marks.mark_earlier_read(then);
     }

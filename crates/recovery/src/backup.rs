@@ -73,13 +73,12 @@ impl BackupError {
     pub fn is_other_file(&self) -> bool {
         matches!(self, Self::Storage(quorate_storage::Error::Foreign { .. }))
     }
+}
 
-    /// Returns whether another process has locked the data directory.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_in_use(&self) -> bool {
-        matches!(self, Self::Storage(quorate_storage::Error::Locked { .. }))
-    }
+/// Returns whether the cause of an error is that another process has locked the data directory.
+#[must_use]
+pub fn is_in_use(error: &BackupError) -> bool {
+    matches!(error, BackupError::Storage(quorate_storage::Error::Locked { .. }))
 }
 
 /// Summarises a snapshot, with the counts of its `state` if that was decoded.

@@ -18,7 +18,7 @@ pub fn backup_failure(file: &Path, error: BackupError) -> Failure {
     let code = match &error {
         BackupError::NotAPeer(_) => Code::Usage,
         BackupError::NotEmpty(_) | BackupError::OtherCluster { .. } => Code::Refused,
-        _ if error.is_in_use() => Code::Refused,
+        _ if quorate_recovery::backup::is_in_use(&error) => Code::Refused,
         BackupError::Storage(_) | BackupError::State { .. } => Code::Failed,
     };
     Failure::new(code, error.into())

@@ -95,7 +95,6 @@ impl Decoder {
     }
 
     /// Returns whether it has parsed nothing of the next request, so that the caller may remove whole ones itself.
-    #[doc(hidden)]
     #[inline]
     pub fn is_between_requests(&self) -> bool {
         self.position == 0 && self.scanned == 0

@@ -85,7 +85,7 @@ pub fn values(stream: &[u8]) -> bool {
         let (again, error) = decode_values(std::iter::once(&written[..]));
         assert_eq!((again.len(), error), (1, None));
         assert!(again.iter().all(|again| write(again) == written));
-        assert_eq!(text(&Value::copy_of(&written)), text(&again.first()));
+        assert_eq!(text(&crate::decode_copy(&written)), text(&again.first()));
     }
     whole.1.is_none()
 }

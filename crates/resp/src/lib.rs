@@ -29,12 +29,11 @@ mod request;
 mod value;
 mod value_decoder;
 
-#[doc(hidden)]
 pub use borrowed::BorrowedRequests;
 pub use decoder::{Decoder, Limits, UNAUTHENTICATED_ARGS_MAX, UNAUTHENTICATED_BULK_BYTES_MAX};
 pub use error::ProtocolError;
 pub use number::{NumberText, format_double, format_integer, parse_f64, parse_i64, parse_u64};
 pub use reply::{Deferred, Protocol, Reply};
 pub use request::{Request, encode_request};
-pub use value::Value;
+pub use value::{Value, decode_copy};
 pub use value_decoder::{ValueDecoder, ValueLimits};

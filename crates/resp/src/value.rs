@@ -57,21 +57,20 @@ pub enum Value {
     },
 }
 
-impl Value {
-    /// Decodes a buffer that holds exactly one reply, into a value that shares no memory with it.
-    #[doc(hidden)]
-    #[inline]
-    pub fn copy_of(reply: &[u8]) -> Option<Value> {
-        match reply {
-            b"_\r\n" => Some(Value::Null),
-            [b'$', rest @ ..] if let Some((length, header)) = fast_header(Some(rest)) => {
-                Some(Value::Bulk(Bytes::copy_from_slice(rest.get(header..header + length)?)))
-            }
-            [b':', digits @ .., b'\r', b'\n'] => parse_i64(digits).map(Value::Integer),
-            _ => Value::decode(&mut BytesMut::from(reply)).ok()?,
+/// Decodes a buffer that holds exactly one reply, into a value that shares no memory with it.
+#[inline]
+pub fn decode_copy(reply: &[u8]) -> Option<Value> {
+    match reply {
+        b"_\r\n" => Some(Value::Null),
+        [b'$', rest @ ..] if let Some((length, header)) = fast_header(Some(rest)) => {
+            Some(Value::Bulk(Bytes::copy_from_slice(rest.get(header..header + length)?)))
         }
+        [b':', digits @ .., b'\r', b'\n'] => parse_i64(digits).map(Value::Integer),
+        _ => Value::decode(&mut BytesMut::from(reply)).ok()?,
     }
+}
 
+impl Value {
     /// Removes the next complete reply from `buf`. If it is incomplete, returns `None` and removes nothing.
     ///
     /// Each call parses from the start. For large replies over a socket, use a `ValueDecoder`, which resumes.

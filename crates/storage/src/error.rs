@@ -154,7 +154,6 @@ impl Error {
     }
 
     /// Returns whether a file or directory that the operation needed does not exist.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_missing_file(&self) -> bool {
         matches!(self, Self::Io { source, .. } if crate::disk::is_missing(source))

@@ -136,19 +136,6 @@ impl Executor {
     }
 }
 
-// Released traits that `dyn Later` keeps the compiler from deriving.
-impl PartialEq for Executor {
-    fn eq(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Later(own), Self::Later(other)) => std::ptr::addr_eq(*own, *other),
-            _ => std::mem::discriminant(self) == std::mem::discriminant(other),
-        }
-    }
-}
-impl Eq for Executor {}
-impl std::panic::UnwindSafe for Executor {}
-impl std::panic::RefUnwindSafe for Executor {}
-
 /// A scheduler of deferred jobs.
 pub trait Later: Send + Sync + std::fmt::Debug {
     /// Runs `work` some time after this call returns, or drops it if the process ends first.
@@ -291,7 +278,6 @@ impl Log {
     }
 
     /// Like [`Log::read`], but does no I/O: it returns nothing unless the first entry of `range` is in memory.
-    #[doc(hidden)]
     #[must_use]
     pub fn read_recent(&self, range: Range<u64>, bytes_max: usize) -> Vec<Entry> {
         self.handle.read_recent(&range, bytes_max)

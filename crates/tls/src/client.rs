@@ -123,13 +123,11 @@ impl Client {
     ///
     /// # Errors
     /// The crypto provider supports no protocol version.
-    #[doc(hidden)]
     pub fn without_roots() -> Result<Client, Error> {
         Client::finish(builder()?.with_root_certificates(RootCertStore::empty()), &ClientOptions::default())
     }
 
     /// Returns the configuration, for an HTTP client that makes its own connections.
-    #[doc(hidden)]
     #[must_use]
     pub fn config(&self) -> ClientConfig {
         ClientConfig::clone(&self.config)

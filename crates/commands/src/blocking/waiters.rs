@@ -124,7 +124,6 @@ impl Waiters {
 
     /// Whether serving a blocked request might change a key whose current value is `entry`. It searches all arguments,
     /// since `BLMOVE` writes a key that it does not wait for. If they are too many, the answer is yes.
-    #[doc(hidden)]
     pub fn may_change(&self, key: &[u8], entry: Option<&Entry>) -> bool {
         let has_blocking_type = |entry: &Entry| match entry.value() {
             Value::List(_) | Value::SortedSet(_) | Value::Stream(_) => true,

@@ -21,21 +21,18 @@ impl Settings {
     }
 
     /// Returns the latest loss report: the time after which writes may be missing, and the time of the report.
-    #[doc(hidden)]
     pub fn loss_report(&self) -> Option<(Millis, Millis)> {
         let reported = self.number(LOSS_REPORTED);
         (reported > 0).then(|| (Millis(self.number(LOSS_AFTER)), Millis(reported)))
     }
 
     /// Records that writes after the timestamp `last` may be missing. A repeated report keeps the earlier time.
-    #[doc(hidden)]
     pub fn report_loss(&mut self, last: Millis, now: Millis) {
         let repeated = self.loss_report().filter(|(_, reported)| last.since(*reported) <= REPETITION_MS_MAX);
         self.set_loss_report(repeated.map_or(last, |(after, _)| after), now);
     }
 
     /// Removes the loss report.
-    #[doc(hidden)]
     pub fn forget_loss(&mut self) {
         self.set_loss_report(Millis(0), Millis(0));
     }

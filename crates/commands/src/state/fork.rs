@@ -14,7 +14,6 @@ const SCRIPT_BYTES: usize = SHORT_WORK_BYTES_MAX / 32;
 
 impl State {
     /// Returns a copy-on-write copy that allows a few milliseconds of work, unless making it would take long.
-    #[doc(hidden)]
     pub fn fork(&self) -> Option<State> {
         // At lower levels a script can notice its budget, and an abort is not reported as such.
         let is_possible = self.feature_level >= State::SCRIPT_ROLLBACK

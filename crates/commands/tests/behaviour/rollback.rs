@@ -99,7 +99,7 @@ impl Machine {
             followed: keyspace.take_feed_changes(),
             woken: DbIndex::all().take(DATABASES).map(|db| keyspace.db_mut(db).take_ready_keys()).collect(),
             waiters: waiters.iter().map(|(ticket, _)| ticket).collect(),
-            deliveries.iter().map(|one| deliveries.get(one.ticket).cloned()).collect(),
+            deliveries: deliveries.iter().map(|one| deliveries.get(one.ticket).cloned()).collect(),
             random: self.rng.next_u64(),
         }
     }

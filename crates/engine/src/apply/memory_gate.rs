@@ -7,7 +7,6 @@
 //!
 //! Invariants: the gate decides only when an entry is applied, never its result. It never blocks the consensus thread.
 
-use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -182,9 +181,6 @@ impl MemoryGate {
         self.checks.lock().has_given_up = false;
     }
 }
-
-/// The state has to stay unwind-safe, and a panic leaves only stale measurements here.
-impl RefUnwindSafe for MemoryGate {}
 
 impl CopyGate for MemoryGate {
     fn before_changes(&self) {

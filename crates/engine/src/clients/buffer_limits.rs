@@ -40,13 +40,13 @@ impl LimitDisconnections {
     }
 }
 
-/// For `quorate-server`; not part of the library's API.
-#[doc(hidden)]
 impl ConnectedClient {
+    /// Records that the client is disconnected for exceeding the limit on its input.
     pub fn note_input_limit_exceeded(&self) {
         self.over_input_limit.store(true, Relaxed);
     }
 
+    /// Records that the client is disconnected for exceeding a limit on its output.
     pub fn note_output_limit_exceeded(&self) {
         self.over_output_limit.store(true, Relaxed);
     }

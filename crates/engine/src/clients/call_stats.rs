@@ -203,7 +203,7 @@ pub(crate) fn error_text(reply: &[u8]) -> Option<&[u8]> {
 impl ServerContext {
     /// Runs background work, and reports its duration to the latency monitor if it reaches the threshold.
     pub(crate) fn monitor_latency<T>(&self, event: &'static str, run: impl FnOnce() -> T) -> T {
-        let Some(threshold) = self.tunables().delay_min else { return run() };
+        let Some(threshold) = self.tunables().latency_threshold else { return run() };
         let started = Instant::now();
         let result = run();
         let took = started.elapsed();
@@ -240,7 +240,7 @@ impl ServerContext {
             return;
         }
         let tunables = self.tunables();
-        if tunables.delay_min.is_some_and(|least| took >= least) {
+        if tunables.latency_threshold.is_some_and(|least| took >= least) {
             self.latency_monitor.record(latency::event_of(command), took);
         }
         let is_slow = tunables.slow.is_some_and(|slow| took >= slow);

@@ -144,7 +144,7 @@ pub struct Tunables {
     /// The slow log's threshold.
     pub slow: Option<Duration>,
     /// The latency monitor's threshold.
-    pub delay_min: Option<Duration>,
+    pub latency_threshold: Option<Duration>,
     /// Whether latency histograms are collected.
     pub tracks_latency: bool,
     /// `slowlog-max-len`.
@@ -399,7 +399,7 @@ impl Tunables {
             output_limits,
             tracked_keys_max: size(TRACKING_TABLE_MAX_KEYS),
             slow: u64::try_from(settings.number(SLOWLOG_LOG_SLOWER_THAN)).ok().map(Duration::from_micros),
-            delay_min: u64::try_from(settings.number(LATENCY_MONITOR_THRESHOLD))
+            latency_threshold: u64::try_from(settings.number(LATENCY_MONITOR_THRESHOLD))
                 .ok()
                 .filter(|millis| *millis > 0)
                 .map(Duration::from_millis),
@@ -422,7 +422,7 @@ impl Tunables {
     }
 
     fn slow_threshold_micros(&self) -> u64 {
-        let least = [self.slow, self.delay_min].into_iter().flatten().min();
+        let least = [self.slow, self.latency_threshold].into_iter().flatten().min();
         least.map_or(u64::MAX, |least| u64::try_from(least.as_micros()).unwrap_or(u64::MAX))
     }
 

@@ -91,7 +91,7 @@ pub trait Log: fmt::Debug + Send + Sync {
     fn set_level(&self, level: &'static str) -> Result<(), String>;
 }
 
-/// The Redis Cluster emulation of `quorate-server`; not part of the library's API.
+/// The Redis Cluster emulation of `quorate-server`.
 pub trait ClusterEmulation: Send + Sync {
     /// Replies to a `CLUSTER` command of this client.
     ///
@@ -105,7 +105,6 @@ pub trait ClusterEmulation: Send + Sync {
 
 impl ServerContext {
     /// Makes the node report itself as part of a Redis Cluster while `emulation` exists. Only the first call counts.
-    #[doc(hidden)]
     pub fn set_cluster_emulation(&self, emulation: &Arc<impl ClusterEmulation + 'static>) {
         let emulation = Arc::downgrade(emulation);
         let _ = self.hooks.cluster.set(emulation);

@@ -26,9 +26,6 @@ const NAME_BYTES_MAX: usize = 100;
 #[derive(Debug, Default)]
 pub(crate) struct IncidentLog([Mutex<History>; IncidentKind::ALL.len()]);
 
-/// It holds only counters, which a panic leaves usable. The library's `Stats` needs this to stay `UnwindSafe`.
-impl std::panic::RefUnwindSafe for IncidentLog {}
-
 #[derive(Debug, Default)]
 pub(super) struct History {
     total: u64,

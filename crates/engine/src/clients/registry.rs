@@ -48,6 +48,7 @@ pub struct ClientRegistry {
     pub(crate) limit_disconnections: LimitDisconnections,
     pub(crate) incidents: Arc<IncidentLog>,
     pub(crate) outcomes: OutcomeLog,
+    /// The periods in which this node could not get writes into the log.
     pub stalls: Arc<Stalls>,
     pub(crate) memory: Arc<ClientMemory>,
 }
@@ -349,7 +350,6 @@ impl ConnectedClient {
     }
 
     /// Returns whether further requests wait because too many are outstanding. For the connection's own task.
-    #[doc(hidden)]
     pub fn is_backlogged(&self) -> bool {
         self.is_backlogged.load(Relaxed)
     }

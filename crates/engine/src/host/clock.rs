@@ -49,13 +49,11 @@ pub trait WallClock: Send + Sync + 'static {
     fn now(&self) -> Millis;
 
     /// Microseconds since the Unix epoch.
-    #[doc(hidden)]
     fn now_micros(&self) -> i64 {
         self.now().0.saturating_mul(1000)
     }
 
     /// Returns a lower bound of the time for which the host has been suspended, since any fixed moment.
-    #[doc(hidden)]
     fn suspended(&self) -> Duration {
         Duration::ZERO
     }

@@ -239,7 +239,7 @@ impl ClusterStatus {
     }
 }
 
-/// Adds the derived field. Applications build this struct by its fields, so it cannot have one more.
+/// Adds `failures_tolerated`, which is derived from the other fields.
 impl Serialize for ClusterStatus {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self { cluster, answered_by, term, leader, committed, quorum, joint, feature_level, nodes } =
@@ -384,10 +384,7 @@ pub struct LossReport {
     pub reported_ms: i64,
 }
 
-impl LossReport {
-    /// Returns whether the report is less than a day old. Only then do the log and the doctor warn of it.
-    #[doc(hidden)]
-    pub fn is_recent(&self, now_ms: i64) -> bool {
-        now_ms.saturating_sub(self.reported_ms) < 86_400_000
-    }
+/// Returns whether a loss report is less than a day old. Only then do the log and the doctor warn of it.
+pub fn is_recent_loss(report: &LossReport, now_ms: i64) -> bool {
+    now_ms.saturating_sub(report.reported_ms) < 86_400_000
 }

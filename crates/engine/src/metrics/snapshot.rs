@@ -99,10 +99,8 @@ pub struct PeerMetrics {
     /// How many milliseconds earlier this node had applied the oldest of those entries. The resolution is a second.
     pub lag_ms: u64,
     /// The age of its copy: like `lag_ms`, but it keeps growing while the peer is unreachable and misses writes.
-    #[doc(hidden)]
     pub copy_age_ms: u64,
     /// Whether it is a learner in a site without voters.
-    #[doc(hidden)]
     pub standby: bool,
 }
 

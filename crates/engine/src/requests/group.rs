@@ -79,10 +79,8 @@ pub enum Slot {
     /// A transaction. It goes through the log if it writes.
     Transaction(Box<Transaction>),
     /// An internal request of the node. It goes through the log and has no reply.
-    #[doc(hidden)]
     Internal(Request),
     /// A callback that runs only on this node, at this position in the log. It has no reply.
-    #[doc(hidden)]
     Act(Act),
     /// A reply that needed no data, already encoded (empty if the client wanted none).
     Ready(Bytes),

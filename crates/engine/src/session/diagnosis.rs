@@ -21,7 +21,8 @@ impl<B: Backend> Session<B> {
     }
 
     pub(super) fn latency_doctor(&mut self) {
-        let report = latency::report(&self.backend.context().latency_monitor.all(), self.tunables.delay_min);
+        let report =
+            latency::report(&self.backend.context().latency_monitor.all(), self.tunables.latency_threshold);
         self.output.reply.verbatim("txt", report.as_bytes());
     }
 

@@ -61,7 +61,6 @@ impl Requests for Option<&[&[u8]]> {
 
 impl<B: Backend> Session<B> {
     /// Replies to the direct requests at the start of `input`, all of which was received by `arrival`.
-    #[doc(hidden)]
     pub fn execute_directly(&mut self, input: &[u8], arrival: Instant) -> DirectProgress {
         if !self.accepts_direct_requests() {
             return DirectProgress::default();
@@ -77,7 +76,6 @@ impl<B: Backend> Session<B> {
     }
 
     /// Returns the output if it is too small to count against any limit, so that it can be written from where it is.
-    #[doc(hidden)]
     pub fn small_output(&self) -> Option<&[u8]> {
         self.output
             .buffered()
@@ -85,7 +83,6 @@ impl<B: Backend> Session<B> {
     }
 
     /// Removes the written part of the [small output](Session::small_output).
-    #[doc(hidden)]
     pub fn discard_output(&mut self, bytes: usize) {
         self.output.discard(bytes);
     }
@@ -97,7 +94,7 @@ impl<B: Backend> Session<B> {
         }
         let mut request = Some(args);
         self.run_directly(&mut request, self.backend.now());
-        let reply = request.is_none().then(|| Value::copy_of(self.output.reply.as_bytes()));
+        let reply = request.is_none().then(|| quorate_resp::decode_copy(self.output.reply.as_bytes()));
         self.output.discard(usize::MAX);
         Some(reply?.expect("a read has one reply"))
     }

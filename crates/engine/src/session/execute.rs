@@ -83,7 +83,6 @@ impl<B: Backend> Session<B> {
 
     /// Like [`Session::execute`]. Given `has_input`, it returns without waiting for all writes: once it is polled with
     /// that flag set, or has the replies to a group. Call it again while [`Session::has_outstanding`] holds.
-    #[doc(hidden)]
     pub async fn execute_until_input(
         &mut self,
         requests: &mut VecDeque<Request>,
@@ -120,14 +119,12 @@ impl<B: Backend> Session<B> {
     }
 
     /// Returns whether accepted requests have no reply yet.
-    #[doc(hidden)]
     pub fn has_outstanding(&self) -> bool {
         !(self.pending.is_empty() && self.submitted.is_empty())
     }
 
     /// Returns how many accepted requests have no reply yet. Other clients wait behind them, and their replies must fit
     /// into memory together, so the caller passes only as many further ones as keep them within one group.
-    #[doc(hidden)]
     pub fn outstanding_requests(&self) -> usize {
         self.submitted.requests() + self.pending.slots().len()
     }

@@ -189,7 +189,6 @@ impl InMemoryBackend {
     }
 
     /// Starts or ends an outage, as after `hold-max` without a leader.
-    #[doc(hidden)]
     pub fn set_out(&self, is_out: bool) {
         self.context.outage.set_stage(if is_out { Outage::Enforced } else { Outage::None });
     }

@@ -82,7 +82,6 @@ pub use self::backend::{Admission, Backend, MemberFacts, NodeFacts, ReadMode, Re
 use self::cached_tunables::CachedTunables;
 use self::call_meter::CallMeter;
 use self::deliveries::Deliveries;
-#[doc(hidden)]
 pub use self::direct::DirectProgress;
 pub use self::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, OUTPUT_BYTES_PAUSE};
 pub use self::grouping::is_plain_read;
@@ -293,14 +292,12 @@ impl<B: Backend> Session<B> {
     }
 
     /// Whether those replies report a request that the node could not serve. If they are lost, no later request may run.
-    #[doc(hidden)]
     pub fn has_unavailable_error(&self) -> bool {
         self.output.has_unavailable_error
     }
 
     /// Whether those replies report a write that an outage has kept from running. Input that was sent before them must not
     /// run without it.
-    #[doc(hidden)]
     pub fn has_dropped_write(&self) -> bool {
         self.output.has_dropped_write
     }

@@ -205,7 +205,6 @@ impl Raft {
 
     /// Like [`Raft::lease_read`], for a read that had begun by `now`. Any lease that ends later will do: it was valid at
     /// some moment since then, and the index includes every write that was acknowledged before that moment.
-    #[doc(hidden)]
     #[must_use]
     pub fn lease_read_at(&self, now: Instant) -> Option<LeaseRead> {
         let reads = &self.reads;
@@ -227,7 +226,6 @@ impl Raft {
 
     /// Returns the id of the entry at `index`, if the leader that has this node's vote created it. The log then matches
     /// that leader's up to there.
-    #[doc(hidden)]
     #[must_use]
     pub fn entry_of_current_leader(&self, index: u64) -> Option<LogId> {
         let log = &self.raft.storage.log;
@@ -237,7 +235,6 @@ impl Raft {
 
     /// Returns a prefix of the entries in `range`, committed or not, as the log held them at one moment. Does no I/O,
     /// so the prefix may be empty. Stops at `bytes_max`, but not before the first entry.
-    #[doc(hidden)]
     #[must_use]
     pub fn recent_entries(&self, range: Range<u64>, bytes_max: usize) -> Vec<(LogId, Payload)> {
         let entries = self.raft.storage.log.read_recent(range, bytes_max).into_iter();

@@ -128,7 +128,9 @@ impl Archiver {
         let id = snapshot.id.clone();
         let verified = self
             .node
-            .blocking(move |node| node.open_backup(&id).map(|file| file.verify().map(|()| file)))
+            .blocking(move |node| {
+                node.open_backup(&id).map(|file| quorate_engine::backup::verify(&file).map(|()| file))
+            })
             .await?;
         if verified.is_err() {
             // A new snapshot needs a new entry, which an idle cluster may not write for a minute.

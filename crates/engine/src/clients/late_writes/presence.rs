@@ -41,7 +41,6 @@ impl Presence {
     }
 
     /// Like [`Presence::note_requests`], for a caller that has just read the clock.
-    #[doc(hidden)]
     pub fn note_requests_at(&self, now: Instant) {
         let mut state = self.state.lock();
         let age = self.stalls.input_age(now, state.own_read_end);
@@ -73,7 +72,6 @@ impl Presence {
     }
 
     /// Records that the client has left with a reset.
-    #[doc(hidden)]
     pub fn note_reset(&self) {
         self.note_left();
         self.state.lock().departure.was_reset = true;

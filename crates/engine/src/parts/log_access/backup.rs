@@ -21,13 +21,15 @@ impl std::fmt::Debug for BackupFile {
     }
 }
 
-impl BackupFile {
-    /// Verifies every checksum. Blocks on the disk.
-    #[doc(hidden)]
-    pub fn verify(&self) -> std::io::Result<()> {
-        self.0.verify().map_err(std::io::Error::other)
-    }
+/// Verifies every checksum of a file. Blocks on the disk.
+///
+/// # Errors
+/// The file is corrupt, or cannot be read.
+pub fn verify(file: &BackupFile) -> std::io::Result<()> {
+    file.0.verify().map_err(std::io::Error::other)
+}
 
+impl BackupFile {
     /// Returns the file's length.
     #[must_use]
     pub fn bytes(&self) -> u64 {

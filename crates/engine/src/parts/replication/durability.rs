@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_mutations::Mutation;
 
 use super::Replication;
+use crate::membership::admin::is_recent_loss;
 use crate::requests::internal_requests;
 
 /// The readiness reason of a node that is in doubt and has no leader.
@@ -84,7 +85,7 @@ impl Replication {
             let Some(loss) = *reports.borrow_and_update() else { continue };
             // Every start recovers the latest report, however old it is.
             let is_new = |last: i64| loss.reported_ms.saturating_sub(last) > REPETITION_MS_MAX;
-            if loss.is_recent(self.time_ms()) && logged.replace(loss.reported_ms).is_none_or(is_new) {
+            if is_recent_loss(&loss, self.time_ms()) && logged.replace(loss.reported_ms).is_none_or(is_new) {
                 tracing::warn!(
                     after_ms = loss.after_ms,
                     reported_ms = loss.reported_ms,

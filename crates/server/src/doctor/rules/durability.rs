@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_archive::format_time;
-use quorate_engine::admin::Acknowledge;
+use quorate_engine::admin::{Acknowledge, is_recent_loss};
 
 use super::availability::outage;
 use super::text::nodes;
@@ -80,7 +80,7 @@ fn voters_in_doubt(facts: &Facts) -> Option<Finding> {
 fn write_loss(facts: &Facts) -> Option<Finding> {
     let recent = facts
         .checked()
-        .filter_map(|(_, node)| node.durability.loss.filter(|loss| loss.is_recent(node.time_ms)));
+        .filter_map(|(_, node)| node.durability.loss.filter(|loss| is_recent_loss(loss, node.time_ms)));
     let loss = recent.max_by_key(|loss| loss.reported_ms)?;
     let evidence = format!(
         "All voters crashed. Writes acknowledged after {} may be missing. The cluster resumed at {}",
