@@ -173,7 +173,8 @@ pub(crate) struct Health {
     confirmed: Option<Instant>,
     /// The cluster's commit index.
     commits: History,
-    /// The end of the leader's log in `term`. The next leader may have a shorter log.
+    /// The end of the leader's log, since the first read index of `term`. A later leader may have a shorter log, but only its
+    /// read index proves that entries commit again.
     appends: History,
     term: u64,
     /// [`Position::received`] and [`Position::committed`].
@@ -199,19 +200,24 @@ impl Health {
         }
     }
 
-    /// Records a read index.
-    pub(crate) fn confirm(&mut self, now: Instant, index: u64) {
+    /// Records a read index from the leader of `term`.
+    pub(crate) fn confirm(&mut self, now: Instant, term: u64, index: u64) {
+        if std::mem::replace(&mut self.term, term) != term {
+            self.appends = History::default();
+        }
         self.confirmed = Some(now);
         self.commits.record(now, index, self.timeout);
     }
 
-    /// Records the local position, and the end of the log of that term's leader if it is known.
-    pub(crate) fn observe(&mut self, now: Instant, position: &Position, leader_log_end: Option<u64>) {
-        if std::mem::replace(&mut self.term, position.term) != position.term {
-            self.appends = History::default();
-        }
-        if let Some(index) = leader_log_end {
-            self.appends.record(now, index, self.timeout);
+    /// Records the local position, and the end of the current leader's log with the time of that report.
+    pub(crate) fn observe(
+        &mut self,
+        now: Instant,
+        position: &Position,
+        leader_log_end: Option<(Instant, u64)>,
+    ) {
+        if let Some((reported, index)) = leader_log_end {
+            self.appends.record(reported, index, self.timeout);
         }
         self.received.record(now, position.received, BOTTLENECK_TIMEOUT);
         self.committed.record(now, position.committed, BOTTLENECK_TIMEOUT);
@@ -247,7 +253,7 @@ impl Health {
             let bottleneck = self.bottleneck(now, position);
             return Err(NotReady::Lagging { entries: commit - position.applied, bottleneck });
         }
-        if self.term == position.term && commit < self.appends.before(now, timeout) {
+        if commit < self.appends.before(now, timeout) {
             return Err(NotReady::CommitStalled { index: commit + 1 });
         }
         let disconnected_since = self.disconnected_since.filter(|_| !position.can_forward);
@@ -314,8 +320,8 @@ mod tests {
         let second = |second| {
             let now = start + Duration::from_secs(second);
             let (read_index, log_end, position) = step(second, start);
-            read_index.inspect(|index| health.confirm(now, *index));
-            health.observe(now, &position, Some(log_end));
+            read_index.inspect(|index| health.confirm(now, position.term, *index));
+            health.observe(now, &position, Some((now, log_end)));
             assert!(health.commits.0.len() <= 6, "the history is bounded");
             health.check(now, &position)
         };
@@ -377,7 +383,7 @@ mod tests {
         let (mut health, start) = (Health::new(TIMEOUT), Instant::now());
         let mut second = |second| {
             let now = start + Duration::from_secs(second);
-            health.confirm(now, 9);
+            health.confirm(now, 1, 9);
             (health.is_delayed(now, &at(1)), health.check(now, &at(1)).is_ok())
         };
         assert_eq!(
@@ -416,6 +422,17 @@ mod tests {
             _ => (Some(8), 8, Position { term: 2, ..at(8) }),
         });
         assert_eq!(unready(&results), [5, 6, 7]);
+        assert_eq!(results[5], Err(NotReady::CommitStalled { index: 8 }));
+    }
+
+    /// Otherwise a node would look healthy for a while, and a peer with the same problem would send its clients to it.
+    #[test]
+    fn an_election_that_commits_nothing_does_not_hide_entries_that_do_not_commit() {
+        let results = run(7, |second, _| match second {
+            0..4 => (Some(7), 8, at(7)),
+            _ => (None, 8, Position { term: 2, ..at(7) }),
+        });
+        assert_eq!(unready(&results), [5, 6]);
         assert_eq!(results[5], Err(NotReady::CommitStalled { index: 8 }));
     }
 

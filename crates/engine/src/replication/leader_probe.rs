@@ -153,10 +153,11 @@ impl LeaderProbe {
             self.source.leader.time.observe_probe(read_index.time);
         }
         let applied = self.source.shared.applied();
+        let term = self.source.raft.leadership().borrow().term;
         let mut state = self.state.lock();
         state.up_to_date = state.up_to_date(applied);
         state.latest = Some((read_index, requested));
-        state.health.confirm(Instant::now(), read_index.index);
+        state.health.confirm(Instant::now(), term, read_index.index);
         Some(read_index)
     }
 
@@ -164,7 +165,7 @@ impl LeaderProbe {
         let position = self.position();
         let leadership = *self.source.raft.leadership().borrow();
         let leader_log_end = match leadership.leader.filter(|_| leadership.term == position.term) {
-            Some(_) if leadership.leader_is_me => Some(position.received),
+            Some(_) if leadership.leader_is_me => Some((Instant::now(), position.received)),
             Some(leader) => self.source.peers.log_end(leader, position.term),
             None => None,
         };

@@ -244,6 +244,15 @@ impl Pace {
     }
 }
 
+/// A leader's report of its last entry.
+#[derive(Debug, Clone, Copy)]
+struct LeaderLog {
+    node: NodeId,
+    term: u64,
+    last: u64,
+    received: Instant,
+}
+
 /// The RPC client for other nodes, and what their responses have shown.
 #[derive(Clone)]
 pub(crate) struct Peers {
@@ -255,8 +264,8 @@ pub(crate) struct Peers {
     paces: Arc<Mutex<BTreeMap<NodeId, Pace>>>,
     /// Each node's settings `leader-priority` and `site`.
     settings: Arc<Mutex<BTreeMap<NodeId, (u64, String)>>>,
-    /// The last node that reported itself as the leader, its term, and the end of its log.
-    leader_log: Arc<Mutex<Option<(NodeId, u64, u64)>>>,
+    /// The last node that reported itself as the leader, and the end of its log.
+    leader_log: Arc<Mutex<Option<LeaderLog>>>,
     /// Peer addresses, by node number, of members that have invited this node (`cluster::former_cluster`).
     pub(crate) invitations: Arc<Mutex<BTreeMap<u32, String>>>,
     /// Empty unless the membership is managed.
@@ -341,10 +350,10 @@ impl Peers {
         runs && !self.is_dead(node) && self.paces.lock().get(&node).is_none_or(|pace| !pace.lags)
     }
 
-    /// The last entry in the log of that term's leader, as it has last reported.
-    pub(crate) fn log_end(&self, leader: NodeId, term: u64) -> Option<u64> {
-        let (node, reported_term, index) = (*self.leader_log.lock())?;
-        ((node, reported_term) == (leader, term)).then_some(index)
+    /// Returns when that term's leader has last reported, and the last entry in its log.
+    pub(crate) fn log_end(&self, leader: NodeId, term: u64) -> Option<(Instant, u64)> {
+        let log = self.leader_log.lock().filter(|log| (log.node, log.term) == (leader, term))?;
+        Some((log.received, log.last))
     }
 
     /// Returns whether a node last reported that it takes clients.
@@ -365,8 +374,8 @@ impl Peers {
         if leader == Some(node.0) {
             let mut known = self.leader_log.lock();
             // A deposed leader may not know it yet.
-            if known.is_none_or(|(_, known_term, _)| known_term <= term) {
-                *known = Some((node, term, last_log));
+            if known.is_none_or(|known| known.term <= term) {
+                *known = Some(LeaderLog { node, term, last: last_log, received: Instant::now() });
             }
         }
         self.readiness.lock().insert(node, Readiness::of(report, Instant::now()));
