@@ -28,6 +28,15 @@ pub(crate) enum Outage {
     Enforced,
 }
 
+/// Who waits for a read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Caller {
+    /// A client that can use another node. An enforced outage ends its wait.
+    Remote,
+    /// A caller in this process, which has no other node. It waits for up to `hold-max`.
+    InProcess,
+}
+
 /// The outage of a node, as its sessions see it.
 #[derive(Debug, Default)]
 pub(crate) struct OutageState {

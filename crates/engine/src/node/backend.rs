@@ -20,7 +20,7 @@ use crate::replication::health::NotReady;
 use crate::requests::chain::ChainLink;
 use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
 use crate::session::{
-    self, Admission, Backend, DataSummary, NodeFacts, ReadMode, ReadTimes, ServerContext, StartWait,
+    self, Admission, Backend, Caller, DataSummary, NodeFacts, ReadMode, ReadTimes, ServerContext, StartWait,
 };
 
 /// For this long after its start, a node holds requests instead of replying `-LOADING`. That covers a restart with little
@@ -105,25 +105,25 @@ impl Backend for Node {
         Ok(replies)
     }
 
-    async fn confirm_read(&self, mode: ReadMode) -> Result<Millis, Failure> {
+    async fn confirm_read(&self, mode: ReadMode, caller: Caller) -> Result<Millis, Failure> {
         let replication = self.replication_if_serving()?;
         let now = match mode {
             ReadMode::Index => {
-                replication.wait_read_index().await.map_err(|failure| replication.with_cause(failure))
+                replication.wait_read_index(caller).await.map_err(|failure| replication.with_cause(failure))
             }
-            ReadMode::Lease => replication.lease_read_index(None).await,
+            ReadMode::Lease => replication.lease_read_index(None, caller).await,
             ReadMode::Local => replication.confirm_local_read().await,
         }?;
         self.wait_to_read().await;
         Ok(now)
     }
 
-    async fn confirm_reads(&self, mode: ReadMode, reads: &[Slot]) -> Result<Millis, Failure> {
+    async fn confirm_reads(&self, mode: ReadMode, caller: Caller, reads: &[Slot]) -> Result<Millis, Failure> {
         if mode != ReadMode::Lease {
-            return self.confirm_read(mode).await;
+            return self.confirm_read(mode, caller).await;
         }
         let replication = self.replication_if_serving()?;
-        let now = replication.lease_read_index(Some(reads)).await?;
+        let now = replication.lease_read_index(Some(reads), caller).await?;
         self.wait_to_read().await;
         Ok(now)
     }

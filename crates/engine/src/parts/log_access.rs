@@ -11,6 +11,7 @@ use super::{
     ClusterCell, Common, Lifecycle, NOT_STARTED, REMOVED, Replication, ReplicationCell, Storage, Tasks,
 };
 use crate::apply::shared::SharedState;
+use crate::clients::outage::Caller;
 use crate::cluster::Cluster;
 use crate::membership::admin::Refusal;
 use crate::membership::rules::unavailable;
@@ -60,7 +61,7 @@ impl LogAccess {
         if self.lifecycle.is_removed() {
             return Err(unavailable(REMOVED));
         }
-        replication.wait_read_index().await.map_err(|failure| match failure {
+        replication.wait_read_index(Caller::Remote).await.map_err(|failure| match failure {
             Failure::Refused(text) => unavailable(text),
             Failure::Unknown => unavailable("the node is stopping"),
         })?;

@@ -47,6 +47,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::apply::shared::SharedState;
 use crate::clients::context::ServerContext;
+use crate::clients::outage::Caller;
 use crate::host::clock::{self, SharedClock};
 use crate::replication::leader::Leader;
 use crate::replication::lease_reads::LeaseReads;
@@ -90,7 +91,22 @@ impl ReadIndex {
     }
 }
 
-type PendingRead = (Instant, oneshot::Sender<Result<Millis, Failure>>);
+struct PendingRead {
+    arrival: Instant,
+    caller: Caller,
+    release: oneshot::Sender<Result<Millis, Failure>>,
+}
+
+impl PendingRead {
+    fn is_interrupted(&self, context: &ServerContext) -> bool {
+        self.caller == Caller::Remote && context.outage.interrupts(self.arrival)
+    }
+
+    fn end(self, outcome: Result<Millis, Failure>) {
+        // The reader may have left.
+        let _ = self.release.send(outcome);
+    }
+}
 
 /// Batches this node's reads into read index requests.
 pub(crate) struct ReadIndexQueue {
@@ -126,15 +142,15 @@ impl ReadIndexQueue {
     ///
     /// # Errors
     /// No leader confirmed its leadership in time. The read is never served from stale state.
-    pub(crate) async fn wait(&self, wants_lease: bool) -> Result<Millis, Failure> {
-        let (released, waiter) = oneshot::channel();
+    pub(crate) async fn wait(&self, wants_lease: bool, caller: Caller) -> Result<Millis, Failure> {
+        let (release, waiter) = oneshot::channel();
         let is_first = {
             let mut queue = self.queue.lock();
             if queue.closed {
                 return Err(Failure::Refused(STOPPING.into()));
             }
             queue.wants_lease |= wants_lease;
-            queue.waiting.push((Instant::now(), released));
+            queue.waiting.push(PendingRead { arrival: Instant::now(), caller, release });
             queue.waiting.len() == 1
         };
         if is_first {
@@ -191,9 +207,7 @@ impl ReadIndexQueue {
                     if Mutation::JoinedReadIndex.is_on() {
                         waiters.append(&mut self.take_waiting().0);
                     }
-                    for (_, waiter) in waiters.drain(..) {
-                        let _ = waiter.send(Ok(time));
-                    }
+                    waiters.drain(..).for_each(|read| read.end(Ok(time)));
                     break;
                 }
                 if let Some(read_index) = confirmed {
@@ -209,13 +223,12 @@ impl ReadIndexQueue {
                 waiters.append(&mut more);
                 wants_lease |= want_lease;
                 let now = Instant::now();
-                let (late, patient): (Vec<_>, Vec<_>) = waiters.into_iter().partition(|(since, _)| {
-                    now - *since >= self.hold || self.context.outage.interrupts(*since)
-                });
-                for (_, waiter) in late {
-                    let _ = waiter.send(Err(Failure::Refused(NO_LEADER.into())));
-                }
-                waiters = patient;
+                let is_late = |read: &mut PendingRead| {
+                    now - read.arrival >= self.hold || read.is_interrupted(&self.context)
+                };
+                waiters
+                    .extract_if(.., is_late)
+                    .for_each(|read| read.end(Err(Failure::Refused(NO_LEADER.into()))));
                 if waiters.is_empty() {
                     break;
                 }
@@ -249,15 +262,13 @@ impl LateReads {
         while !waiters.is_empty() {
             let applied = self.source.shared.applied();
             if let Ok(time) = tokio::time::timeout(PROGRESS_INTERVAL, &mut reached).await {
-                return waiters.into_iter().for_each(|(_, waiter)| drop(waiter.send(Ok(time))));
+                return waiters.into_iter().for_each(|read| read.end(Ok(time)));
             }
             let is_working = self.is_working_towards(read_index.index, applied);
-            let is_late = |(since, _): &mut PendingRead| {
-                !is_working && since.elapsed() >= self.hold || self.context.outage.interrupts(*since)
+            let is_late = |read: &mut PendingRead| {
+                !is_working && read.arrival.elapsed() >= self.hold || read.is_interrupted(&self.context)
             };
-            for (_, late) in waiters.extract_if(.., is_late) {
-                let _ = late.send(Err(Failure::Refused(BEHIND.into())));
-            }
+            waiters.extract_if(.., is_late).for_each(|read| read.end(Err(Failure::Refused(BEHIND.into()))));
         }
     }
 
@@ -449,7 +460,13 @@ mod tests {
         stop.cancel();
         let refused = Err(Failure::Refused(STOPPING.into()));
         // The first one waits before the task has run at all.
-        let end = async { tokio::join!(queue.wait(false), queue.run(source, stop), queue.wait(true)) };
+        let end = async {
+            tokio::join!(
+                queue.wait(false, Caller::Remote),
+                queue.run(source, stop),
+                queue.wait(true, Caller::Remote)
+            )
+        };
         let ended = tokio::time::timeout(Duration::from_secs(30), end).await.expect("nobody waits for ever");
         assert_eq!(ended, (refused.clone(), (), refused), "one waited, and one comes too late");
         node.kill().await;

@@ -20,6 +20,7 @@ use super::context::ServerContext;
 use crate::apply::summary::DataSummary;
 use crate::clients::blocked::Reader;
 use crate::clients::late_writes::rule::Arrival;
+pub use crate::clients::outage::Caller;
 use crate::clients::outage::Outage;
 use crate::membership::admin::{Durability, Role};
 use crate::replication::health::NotReady;
@@ -66,13 +67,18 @@ pub trait Backend: Send + Sync + 'static {
     /// Expiry uses the later of that time and the state's clock. They differ only in a cluster with 0.1.0 nodes.
     ///
     /// Fails only with [`Failure::Refused`], since a read has no effect that could be unknown.
-    fn confirm_read(&self, mode: ReadMode) -> impl Future<Output = Result<Millis, Failure>> + Send;
+    fn confirm_read(
+        &self,
+        mode: ReadMode,
+        caller: Caller,
+    ) -> impl Future<Output = Result<Millis, Failure>> + Send;
 
     /// Like [`Backend::confirm_read`], but only for these reads: the state may still lack writes that cannot change their
     /// replies.
     fn confirm_reads(
         &self,
         mode: ReadMode,
+        caller: Caller,
         reads: &[Slot],
     ) -> impl Future<Output = Result<Millis, Failure>> + Send;
 

@@ -237,7 +237,7 @@ impl<B: Backend> Session<B> {
         request: &Request,
         style: Style,
     ) -> Step {
-        let now = match self.backend.confirm_read(self.read_mode).await {
+        let now = match self.backend.confirm_read(self.read_mode, self.caller()).await {
             Ok(now) => now,
             Err(failure) => return self.fail_request(command, style, failure).into(),
         };

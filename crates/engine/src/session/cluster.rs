@@ -32,7 +32,11 @@ impl<B: Backend> Session<B> {
         let is_query = ["SLOTS", "SHARDS", "NODES"].iter().any(|name| args.is(1, name));
         if is_query && self.backend.context().cluster_emulation().is_some() {
             // Without a leader, the reply shows this node's last known topology.
-            let _ = tokio::time::timeout(ELECTION_TIMEOUT, self.backend.confirm_read(ReadMode::Index)).await;
+            let _ = tokio::time::timeout(
+                ELECTION_TIMEOUT,
+                self.backend.confirm_read(ReadMode::Index, self.caller()),
+            )
+            .await;
         }
     }
 }

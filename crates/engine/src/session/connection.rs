@@ -221,7 +221,7 @@ impl<B: Backend> Session<B> {
 
     /// Catches up with settings changed through other nodes. Without a quorum, keeps the current ones.
     async fn sync_settings(&mut self) {
-        if self.backend.confirm_read(self.read_mode).await.is_ok() {
+        if self.backend.confirm_read(self.read_mode, self.caller()).await.is_ok() {
             self.reload_settings();
         }
     }

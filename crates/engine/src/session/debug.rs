@@ -73,7 +73,7 @@ impl<B: Backend> Session<B> {
 
     /// Runs a function on the state and the cluster time, with the consistency of a read.
     async fn read_state<R>(&self, f: impl FnOnce(&State, Millis) -> R) -> Result<R, Failed> {
-        let now = self.backend.confirm_read(self.read_mode).await?;
+        let now = self.backend.confirm_read(self.read_mode, self.caller()).await?;
         Ok(self.backend.with_state(|state| f(state, now.max(state.clock))))
     }
 

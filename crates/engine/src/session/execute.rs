@@ -142,7 +142,8 @@ impl<B: Backend> Session<B> {
                 return flow;
             }
         }
-        // Once per group, or a full node would take a commit for each write that it rejects.
+        // Whether a request may wait before it is rejected, for memory or for an outage's backoff. That happens once per
+        // group, or a full node would take a commit for each write that it rejects.
         let mut may_wait = true;
         loop {
             let pauses = self.output.is_full() && !requests.is_empty();
@@ -343,8 +344,8 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Returns whether a write behind this command must get the memory that the writes before it free. That can take a
-    /// commit, so it holds only for compatibility: version 0.5.0 commits at these commands.
+    /// Returns whether a write behind this command must get the memory that the writes before it free. In Redis it always
+    /// does. That can take a commit, so it holds only behind commands that seldom alternate with writes.
     fn renews_memory_wait(&self, command: &Command, route: Route) -> bool {
         match route {
             // Those writes have already completed.

@@ -29,6 +29,7 @@ use crate::apply::shared::SharedState;
 use crate::apply::summary::DataSummary;
 use crate::clients::blocked::{BlockedClients, Reader};
 use crate::clients::late_writes::rule::Arrival;
+use crate::clients::outage::Caller;
 use crate::clients::outage::Outage;
 use crate::host::clock::unix_time;
 use crate::membership::admin::Durability;
@@ -312,7 +313,7 @@ impl Backend for InMemoryBackend {
         true
     }
 
-    async fn confirm_read(&self, mode: ReadMode) -> Result<Millis, Failure> {
+    async fn confirm_read(&self, mode: ReadMode, _caller: Caller) -> Result<Millis, Failure> {
         // A local read needs no read index.
         self.read_indexes.fetch_add(u64::from(mode != ReadMode::Local), Relaxed);
         match self.failure() {
@@ -321,8 +322,13 @@ impl Backend for InMemoryBackend {
         }
     }
 
-    async fn confirm_reads(&self, mode: ReadMode, _reads: &[Slot]) -> Result<Millis, Failure> {
-        self.confirm_read(mode).await
+    async fn confirm_reads(
+        &self,
+        mode: ReadMode,
+        caller: Caller,
+        _reads: &[Slot],
+    ) -> Result<Millis, Failure> {
+        self.confirm_read(mode, caller).await
     }
 
     /// Every read takes the general path, so that it counts in [`InMemoryBackend::rounds`] and can be made to fail.

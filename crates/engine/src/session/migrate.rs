@@ -182,7 +182,7 @@ impl<B: Backend> Session<B> {
             self.client.end_blocking();
         }
         loop {
-            let now = backend.confirm_read(ReadMode::Index).await?;
+            let now = backend.confirm_read(ReadMode::Index, self.caller()).await?;
             let (sent, requests) = self.next_round(&mut migration, now);
             if sent.is_empty() {
                 break;

@@ -78,7 +78,7 @@ use bytes::Bytes;
 use quorate_keyspace::DbIndex;
 use quorate_resp::{Limits, Protocol};
 
-pub use self::backend::{Admission, Backend, MemberFacts, NodeFacts, ReadMode, ReadTimes, StartWait};
+pub use self::backend::{Admission, Backend, Caller, MemberFacts, NodeFacts, ReadMode, ReadTimes, StartWait};
 use self::cached_tunables::CachedTunables;
 use self::call_meter::CallMeter;
 use self::deliveries::Deliveries;

@@ -133,7 +133,7 @@ impl<B: Backend> Session<B> {
         let mode = if self.read_mode == ReadMode::Lease { ReadMode::Lease } else { ReadMode::Index };
         let now = match Mutation::NoOpUnconfirmed.is_on() {
             true => Millis(0),
-            false => self.backend.confirm_reads(mode, self.pending.slots()).await?,
+            false => self.backend.confirm_reads(mode, self.caller(), self.pending.slots()).await?,
         };
         let done = self.run_no_ops(0, Some(now));
         let (completed, stale) = self.pending.slots().split_at(done);

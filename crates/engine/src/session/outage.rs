@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_commands::{Args, Command, Route, SessionCommand, write_config};
 use quorate_resp::{Reply, Request};
 
-use super::backend::{Backend, ReadMode};
+use super::backend::{Backend, Caller, ReadMode};
 use super::call_stats::CallContext;
 use super::execute::ArgList;
 use super::stats::StatsIndex;
@@ -30,6 +30,10 @@ impl<B: Backend> Session<B> {
     #[inline]
     pub(super) fn is_sent_away(&self, stage: Outage) -> bool {
         self.has_outage(stage) && !self.login.is_direct_caller()
+    }
+
+    pub(super) fn caller(&self) -> Caller {
+        if self.login.is_direct_caller() { Caller::InProcess } else { Caller::Remote }
     }
 
     /// Returns what follows the error for a request that the node could not serve.

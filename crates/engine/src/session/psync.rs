@@ -101,7 +101,7 @@ impl<B: Backend> Session<B> {
         if self.client.replica.get().is_some() {
             return Err(Error::text("ERR This connection is already a replica").into());
         }
-        self.backend.confirm_read(ReadMode::Index).await?;
+        self.backend.confirm_read(ReadMode::Index, self.caller()).await?;
         audit::accepted(&self.client, if position.is_some() { "PSYNC" } else { "SYNC" });
         let host = self.handshake.host.clone().unwrap_or_else(|| {
             let (host, _) = super::server::host_and_port(&self.client.origin.addr);

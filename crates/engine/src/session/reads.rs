@@ -37,7 +37,7 @@ impl<B: Backend> Session<B> {
         let read_index = match deferred_at {
             Some(now) => Ok(now),
             None if reads.iter().any(needs_read_index) => {
-                let read_index = self.backend.confirm_reads(self.read_mode, reads).await;
+                let read_index = self.backend.confirm_reads(self.read_mode, self.caller(), reads).await;
                 if read_index.is_ok()
                     && (self.overtakes_subscription(reads)
                         || self.needs_timestamp(|state, by| any_reads_due_key(reads, state, by)))

@@ -21,6 +21,7 @@ use quorate_storage::{Disk, RealDisk};
 use super::Session;
 use super::backend::{Backend, NodeFacts, ReadMode};
 use crate::clients::audit;
+use crate::clients::outage::Caller;
 use crate::clients::replicas::{RdbEncoder, RdbParts, RdbSource};
 use crate::clients::saves::SaveStatus;
 use crate::host::clock::unix_time;
@@ -150,7 +151,9 @@ async fn write_last_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
             None => tokio::time::sleep(RUNNING_POLL_INTERVAL).await,
         }
     };
-    let _ = tokio::time::timeout(LAST_READ_INDEX_TIMEOUT, backend.confirm_read(ReadMode::Index)).await;
+    let _ =
+        tokio::time::timeout(LAST_READ_INDEX_TIMEOUT, backend.confirm_read(ReadMode::Index, Caller::Remote))
+            .await;
     write_file_after(backend, async { Ok(()) }).await
 }
 
@@ -163,7 +166,7 @@ async fn snapshot(backend: &impl Backend) {
 /// Writes the RDB file, if one is configured.
 async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
     let caught_up = async {
-        let read_index = backend.confirm_read(ReadMode::Index).await;
+        let read_index = backend.confirm_read(ReadMode::Index, Caller::Remote).await;
         read_index.map(drop).map_err(|failure| io::Error::other(failure.to_string()))
     };
     write_file_after(backend, caught_up).await

@@ -51,7 +51,7 @@ impl<B: Backend> Session<B> {
         if self.multi.is_open() {
             return Err(Error::text(WATCH_INSIDE).into());
         }
-        let now = self.backend.confirm_read(self.read_mode).await?;
+        let now = self.backend.confirm_read(self.read_mode, self.caller()).await?;
         // A key that has already expired is watched as missing, so its removal does not count as a change.
         if self.needs_timestamp(|state, by| args.from(1).iter().any(|key| is_due(state, self.db, key, by))) {
             self.backend.commit_tick().await;
@@ -236,7 +236,11 @@ impl<B: Backend> Session<B> {
             return self.backend.write(RequestGroup::of(self.client.handle(), group)).await;
         }
         let is_data_read = group.iter().any(needs_read_index);
-        let now = if is_data_read { self.backend.confirm_read(self.read_mode).await? } else { Millis(0) };
+        let now = if is_data_read {
+            self.backend.confirm_read(self.read_mode, self.caller()).await?
+        } else {
+            Millis(0)
+        };
         if is_data_read && self.needs_timestamp(|state, by| any_reads_due_key(&group, state, by)) {
             self.backend.commit_tick().await;
         }

@@ -8,6 +8,7 @@ mod full_disk;
 mod idle;
 mod leases;
 mod levels;
+mod outages;
 mod site;
 mod snapshots;
 mod stopping;

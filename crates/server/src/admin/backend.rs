@@ -138,7 +138,7 @@ impl AdminBackend for Node {
                 return Err(unknown());
             }
             let users = || self.context().tunables().users.clone();
-            let read_index = self.confirm_read(ReadMode::Index);
+            let read_index = self.confirm_read(ReadMode::Index, quorate_engine::session::Caller::Remote);
             if is_open(&users()) {
                 // A lagging or partitioned node may have missed the first password.
                 read_index.await.map_err(|_| unknown())?;

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_commands::glob;
 use quorate_engine::group::Failure;
-use quorate_engine::session::{Backend, ReadMode};
+use quorate_engine::session::{Backend, Caller, ReadMode};
 use quorate_keyspace::{CursorFormat, DbIndex, Entry, Keyspace, Millis, Value, ValueType};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -44,7 +44,7 @@ pub(super) trait Source: Send + Sync {
 impl<B: Backend> Source for B {
     fn catch_up(&self) -> BoxFuture<'_, Result<Millis, Failure>> {
         // The state's clock rarely advances in an idle cluster, which would make TTLs too long.
-        async { Ok(self.confirm_read(ReadMode::Index).await?.max(self.time())) }.boxed()
+        async { Ok(self.confirm_read(ReadMode::Index, Caller::Remote).await?.max(self.time())) }.boxed()
     }
 
     fn read(&self, reader: &mut dyn FnMut(&Keyspace)) {

@@ -1,7 +1,7 @@
 //! The state and commands of one Sentinel client. The `SENTINEL` command itself is in `subcommands`.
 //!
-//! Invariants: every request gets a reply or closes the connection; a client's memory is bounded by [`SUBSCRIPTIONS_MAX`] and the request
-//! limits.
+//! Invariants: every request gets a reply or closes the connection; a client's memory is bounded by
+//! [`SUBSCRIPTIONS_MAX`] and the request limits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

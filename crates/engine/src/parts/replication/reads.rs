@@ -14,7 +14,7 @@ use super::Replication;
 use crate::replication::peers::encode_lease;
 use crate::replication::read_index::{BEHIND, ReadIndex};
 use crate::requests::group::{Failure, Slot};
-use crate::session::{ReadMode, ReadTimes};
+use crate::session::{Caller, ReadMode, ReadTimes};
 
 /// The pause after a failed request for the commit index, unless the leader changes first.
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
@@ -29,8 +29,8 @@ impl Replication {
     }
 
     /// Waits until this node has applied a new read index. Returns the earliest time to read at.
-    pub(crate) fn wait_read_index(&self) -> impl Future<Output = Result<Millis, Failure>> {
-        self.read_index.wait(false)
+    pub(crate) fn wait_read_index(&self, caller: Caller) -> impl Future<Output = Result<Millis, Failure>> {
+        self.read_index.wait(false, caller)
     }
 
     /// Obtains a read index as soon as there is a leader.
@@ -71,7 +71,11 @@ impl Replication {
 
     /// Waits until `reads`, or any read if they are unknown, can be served in read mode `lease`. Renews a lease that is
     /// about to expire.
-    pub(crate) async fn lease_read_index(&self, reads: Option<&[Slot]>) -> Result<Millis, Failure> {
+    pub(crate) async fn lease_read_index(
+        &self,
+        reads: Option<&[Slot]>,
+        caller: Caller,
+    ) -> Result<Millis, Failure> {
         let (lease, lease_reads) = (self.source.lease_read(Instant::now()), &self.source.lease_reads);
         if let Some(LeaseRead { index, is_committed, expires_soon }) = lease {
             if expires_soon {
@@ -91,7 +95,7 @@ impl Replication {
         lease_reads.fallback.fetch_add(1, Ordering::Relaxed);
         // A follower does not wait for its received entries: they may never commit, and applying them may take longer
         // than obtaining a read index. It keeps a valid lease, because a new one may start at an entry that it lacks.
-        self.read_index.wait(lease.is_none()).await.map_err(|failure| self.with_cause(failure))
+        self.read_index.wait(lease.is_none(), caller).await.map_err(|failure| self.with_cause(failure))
     }
 
     /// See [`Backend::read_directly`](crate::session::Backend::read_directly).

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate_engine::Node;
-use quorate_engine::session::{Backend, ReadMode};
+use quorate_engine::session::{Backend, Caller, ReadMode};
 
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
@@ -38,7 +38,7 @@ impl Reads {
     ) -> impl Future<Output = ()> + use<> {
         let (stale, losses) = (Arc::clone(&self.stale), self.lost_from.len());
         async move {
-            if node.confirm_read(mode).await.is_ok() && node.applied() < applied {
+            if node.confirm_read(mode, Caller::Remote).await.is_ok() && node.applied() < applied {
                 stale.lock().push(StaleRead { number, mode, at: node.applied(), applied, losses });
             }
         }
