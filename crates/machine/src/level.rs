@@ -5,21 +5,27 @@
 //! a log entry, to the lowest level that the members have just reported; an unreachable member holds it back. An older
 //! binary stops with an error at that entry, or at a later snapshot.
 //!
+//! A node serves no client below [`MIN`]. A cluster that is new, or has opened older data, rises to it as soon as it has a
+//! quorum. Lower levels thus matter only to the replay of old logs.
+//!
 //! The features and their levels are in [`quorate_commands::FEATURES`].
 //!
-//! Invariants: the level is a function of the log and never falls. No member is sent an entry above its reported level.
+//! Invariants: the level is a function of the log and never falls. No member that runs is sent an entry above its level.
 
 /// The highest feature level that this binary supports.
 pub const LEVEL: u32 = quorate_commands::FEATURE_LEVEL_MAX;
 
-/// The level of a cluster whose members have not all reported theirs yet.
-pub const NEW: u32 = 0;
+/// The only earlier release with which this one shares a cluster.
+pub const PREVIOUS_RELEASE: &str = "0.7.0";
+
+/// The highest level of that release, and the lowest at which a node serves.
+pub const MIN: u32 = 9;
 
 /// Returns the level to raise the cluster to, if any: the lowest of the leader's own and the members'. A member that
-/// has not replied is `None`.
-pub fn raised(current: u32, own: u32, members: impl IntoIterator<Item = Option<u32>>) -> Option<u32> {
-    let lowest = members.into_iter().try_fold(own, |lowest, known| Some(lowest.min(known?)))?;
-    (lowest > current).then_some(lowest)
+/// has not replied is `None`. It holds back only the levels above [`MIN`], provided that the others are a quorum.
+pub fn raised(current: u32, own: u32, members: &[Option<u32>], is_quorum: bool) -> Option<u32> {
+    let lowest = members.iter().map(|known| known.unwrap_or(MIN)).fold(own, u32::min);
+    (is_quorum && lowest >= MIN && lowest > current).then_some(lowest)
 }
 
 #[cfg(test)]
@@ -28,21 +34,26 @@ mod tests {
 
     #[test]
     fn the_level_follows_the_oldest_member_and_waits_for_unreachable_ones() {
+        let next = MIN + 1;
         let cases = [
             // Current level, the leader's own, the others', what it becomes.
-            (0, 1, vec![Some(1), Some(1)], Some(1)),
-            (0, 1, vec![], Some(1)),
-            (1, 1, vec![Some(1)], None),
-            (0, 2, vec![Some(2), Some(1)], Some(1)),
-            (1, 2, vec![Some(2), Some(1)], None),
-            (1, 3, vec![Some(5), Some(4)], Some(3)),
-            (1, 3, vec![Some(3), None], None),
-            (0, 1, vec![Some(0), Some(1)], None),
+            (0, next, vec![Some(next), Some(next)], Some(next)),
+            (0, next, vec![], Some(next)),
+            (MIN, MIN, vec![Some(next)], None),
+            (0, next, vec![Some(next), Some(MIN)], Some(MIN)),
+            (MIN, next, vec![Some(next), Some(MIN)], None),
+            (MIN, next, vec![Some(next), None], None),
+            // No client is served below `MIN`, so that level does not wait.
+            (0, next, vec![Some(next), None], Some(MIN)),
+            (3, next, vec![Some(next), None], Some(MIN)),
+            // It would stop a member that runs.
+            (3, next, vec![Some(next), Some(MIN - 1)], None),
             // An older binary does not lower the level.
-            (2, 1, vec![Some(1)], None),
+            (next, MIN, vec![Some(MIN)], None),
         ];
         for (current, own, members, expected) in cases {
-            assert_eq!(raised(current, own, members.clone()), expected, "{current} {own} {members:?}");
+            assert_eq!(raised(current, own, &members, true), expected, "{current} {own} {members:?}");
+            assert_eq!(raised(current, own, &members, false), None);
         }
     }
 }

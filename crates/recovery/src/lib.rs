@@ -23,6 +23,6 @@ pub mod take_over;
 pub mod undo;
 
 pub use self::lineage::Lineage;
-pub use self::recover::{RecoverError, Recovered, Recovery, is_behind};
+pub use self::recover::{RecoverError, Recovered, Recovery, is_behind, stored_feature_level};
 pub use self::restore::{FirstSnapshot, Restore, Restored};
 pub use self::stage::{RestoreReport, RestoreSource, Stage};

@@ -4,14 +4,17 @@
 //! Entries beyond the known commit index are applied too. The commit index reaches the disk late, so they usually hold the
 //! last acknowledged writes.
 //!
-//! Invariant: the data directory is only read. Called by: the command line (`recover`, `install`), which runs no node.
+//! Invariant: the data directory is only read. Called by: the command line (`recover`, `install`), which runs no node, and a
+//! node that has not opened its directory yet.
 
 use std::path::{Path, PathBuf};
 
+use quorate_machine::log::batch::EntryData;
+use quorate_machine::state::machine::decode_head;
 use quorate_storage::{LogId, SnapshotReader, Step, StoppedDir};
 
 use crate::backup::Contents;
-use crate::replay::{Replay, ReplayError};
+use crate::replay::{READ_BYTES_MAX, Replay, ReplayError, entry_data};
 
 /// Why no backup can be made from a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -165,6 +168,32 @@ pub fn is_behind(copy: &Recovery, original: &Recovery) -> bool {
     let last = |dir: &StoppedDir| dir.log_id_at(dir.indexes().end.checked_sub(1)?);
     let (copy, original) = (&copy.directory, &original.directory);
     copy.cluster() == original.cluster() && last(copy) < last(original)
+}
+
+/// Returns the highest feature level in the snapshots and the log of a stopped node, without applying them.
+///
+/// # Errors
+/// A node runs on the directory, it is no data directory, or it cannot be read.
+pub fn stored_feature_level(data_dir: &Path) -> Result<u32, RecoverError> {
+    let scratch = tempfile::tempdir().map_err(|error| RecoverError::State(Box::new(error)))?;
+    let read = || {
+        let (directory, mut highest) = (StoppedDir::open(data_dir, scratch.path())?, 0);
+        for mut snapshot in directory.snapshots()? {
+            let head = snapshot.next_block()?.and_then(|head| decode_head(&head).ok());
+            highest = highest.max(head.map_or(0, |head| head.level));
+        }
+        let mut unread = directory.indexes();
+        while !unread.is_empty() {
+            for entry in directory.read(unread.clone(), READ_BYTES_MAX)? {
+                if let Some(EntryData::Level(_, level)) = entry_data(&entry) {
+                    highest = highest.max(level);
+                }
+                unread.start += 1;
+            }
+        }
+        Ok(highest)
+    };
+    read().map_err(RecoverError::storage)
 }
 
 fn position(snapshot: &SnapshotReader) -> Option<LogId> {

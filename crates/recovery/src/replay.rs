@@ -36,7 +36,7 @@ use self::frontend::{ReplayFrontend, ScriptCalls};
 pub use self::observer::{Call, Cause, Observer, OwnedCall, Step};
 
 /// Bytes of a log that are read at once.
-const READ_BYTES_MAX: usize = 4 << 20;
+pub(crate) const READ_BYTES_MAX: usize = 4 << 20;
 
 /// The position of a request in the log. A transaction is one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -341,7 +341,7 @@ pub fn may_flush(entry: &Entry) -> bool {
     })
 }
 
-fn entry_data(entry: &Entry) -> Option<EntryData<'_>> {
+pub(crate) fn entry_data(entry: &Entry) -> Option<EntryData<'_>> {
     (entry.kind == u8::from(EntryKind::Batch)).then(|| EntryData::decode(&entry.payload).ok()).flatten()
 }
 

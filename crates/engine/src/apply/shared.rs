@@ -14,6 +14,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use quorate_commands::{EvictedWithoutTtl, Interpreter, State};
 use quorate_keyspace::{Keyspace, Millis};
 use quorate_machine::ids::number_of;
+use quorate_machine::level;
 use quorate_raft::{LeaderId, LogId, Members, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -390,6 +391,16 @@ impl SharedState {
     /// The cluster's feature level.
     pub(crate) fn level(&self) -> u32 {
         self.level.load(Ordering::Relaxed)
+    }
+
+    /// Whether the cluster has the level that clients need. Until then, this node neither reads nor writes for them.
+    pub(crate) fn has_serving_level(&self) -> bool {
+        self.level() >= level::MIN
+    }
+
+    pub(crate) async fn wait_for_serving_level(&self) {
+        // The sender is a field of `self`.
+        let _ = self.applied.subscribe().wait_for(|_| self.has_serving_level()).await;
     }
 
     /// Returns the number of keys, including expired ones that are not yet removed.

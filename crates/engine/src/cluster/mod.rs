@@ -7,6 +7,7 @@ pub(crate) mod administration;
 pub(crate) mod directory_check;
 pub(crate) mod formation;
 pub(crate) mod former_cluster;
+pub(crate) mod older_cluster;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -77,6 +77,7 @@ impl Inner {
             common, tasks, lifecycle, memory, status, telemetry, supervisor, member, succession, ..
         } = self;
         let config = &common.config;
+        bootstrap.check_peer_versions(tasks.blocking()).await?;
         let disk = bootstrap.open_disk()?;
         member.start_discovery().await;
         let restore = Restore {

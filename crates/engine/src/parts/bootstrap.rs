@@ -9,13 +9,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_machine::level;
 use quorate_raft::{LeaderId, LogId, NodeId, PeerIdentity, Raft, Vote};
+use quorate_service::Blocking;
 use quorate_storage::{DataDir, DataDirOptions, DirLock, Disk, Identity, LogOptions, RealDisk, WhenFull};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Common, Error, Lifecycle, Memory, NodeConfig, Stage, Storage, Succession, Transition};
 use crate::cluster::directory_check::{self, CheckResult};
 use crate::cluster::formation::{self, AssignedIdentity, FormRequest, Membership, Newcomer};
+use crate::cluster::older_cluster;
 use crate::membership::{growth, rules};
 use crate::replication::peers::Peers;
 use crate::services::restore::{PendingRestore, Restore};
@@ -94,6 +97,26 @@ impl Bootstrap {
             memory: memory.clone(),
             succession: succession.clone(),
         }
+    }
+
+    /// Fails if the configured peers belong to an [older cluster](older_cluster). It writes nothing.
+    pub(crate) async fn check_peer_versions(&self, blocking: Blocking) -> Result<(), Error> {
+        if self.config.acts_as_older_release() {
+            return Ok(());
+        }
+        let addresses = match &self.config.membership {
+            Membership::Static { number, peers } => peers
+                .iter()
+                .filter(|(other, _)| *other != number)
+                .map(|(_, address)| address.clone())
+                .collect(),
+            Membership::Join { through, .. } => through.clone(),
+        };
+        let survey = older_cluster::survey(&self.peers, &addresses).await;
+        let Some(older) = survey.older_unless_stray() else { return Ok(()) };
+        let dir = self.config.data_dir.clone();
+        let stored = blocking.run(move || quorate_recovery::stored_feature_level(&dir)).await;
+        if stored.is_ok_and(|level| level >= level::MIN) { Ok(()) } else { Err(older.into()) }
     }
 
     /// Returns the node's disk, and creates the data directory if that is a real one.

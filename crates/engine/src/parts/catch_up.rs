@@ -4,8 +4,8 @@
 //! commands that precede a login, even if it needed no password when it stopped. A task that sees the new stage also sees
 //! the users and settings as of that commit index.
 //!
-//! In a new cluster, the node also waits for the first feature level. Without one, newer commands are rejected, and an
-//! element on its way to a client is lost if its node fails.
+//! The node also waits for the lowest [feature level](level::MIN) that it serves at, and stops if an
+//! [older member](older_cluster) keeps the cluster from it.
 //!
 //! The wait for a leader is bounded: after it, the text of `-LOADING` names that cause. Later readiness is in
 //! [`crate::parts::Status`].
@@ -16,17 +16,20 @@ use std::time::Duration;
 use super::{Common, Error, Lifecycle, Memory, NodeConfig, Replication, Supervisor, Tasks, Transition};
 use crate::apply::first_password;
 use crate::apply::shared::SharedState;
+use crate::cluster::older_cluster;
+use crate::replication::peers::Peers;
 use crate::replication::read_index::ReadIndex;
 use crate::requests::batcher::Batcher;
 use quorate_machine::level;
 
-/// How long to wait for the first feature level. A member that is down delays it, and the others must still serve.
-const FEATURE_LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a node looks for an older member while the feature level is too low.
+const OLDER_MEMBER_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct CatchUp {
     config: Arc<NodeConfig>,
     shared: Arc<SharedState>,
+    peers: Peers,
     batcher: Arc<Batcher>,
     tasks: Tasks,
     lifecycle: Arc<Lifecycle>,
@@ -48,6 +51,7 @@ impl CatchUp {
         CatchUp {
             config: common.config.clone(),
             shared: common.shared.clone(),
+            peers: common.peers.clone(),
             batcher: batcher.clone(),
             tasks: tasks.clone(),
             lifecycle: lifecycle.clone(),
@@ -93,30 +97,50 @@ impl CatchUp {
         let CatchUp { batcher, shared, .. } = self;
         shared.wait_applied(read_index.index).await;
         self.stop_if_superseded().await;
-        let mut applied = shared.applied.subscribe();
-        let has_level = applied.wait_for(|_| shared.level() > level::NEW);
-        if tokio::time::timeout(FEATURE_LEVEL_TIMEOUT, has_level).await.is_err() {
-            tracing::warn!(
-                "a member of this new cluster is unresponsive; newer features stay disabled until it responds"
-            );
-        }
+        self.wait_for_level().await;
         self.memory.report_at_start(batcher).await;
         self.replication.note_voters();
         self.lifecycle.advance(Transition::CaughtUp);
     }
 
+    async fn wait_for_level(&self) {
+        let CatchUp { shared, peers, .. } = self;
+        while tokio::time::timeout(OLDER_MEMBER_INTERVAL, shared.wait_for_serving_level()).await.is_err() {
+            let (me, members) = (peers.transport().identity().node, self.replication.raft().members());
+            let others = members.nodes.keys().filter(|node| **node != me);
+            let addresses = Vec::from_iter(others.filter_map(|node| peers.transport().address_of(*node)));
+            let older = older_cluster::survey(peers, &addresses).await.older();
+            if shared.has_serving_level() {
+                return;
+            }
+            if let Some(older) = older.filter(|_| !self.config.acts_as_older_release()) {
+                return self.fail(older.into()).await;
+            }
+            self.lifecycle.report_startup(format!(
+                "waiting for the leader to raise the feature level to {}; a leader of version {} does so only once all \
+                 members reply, so remove a member that is gone, or transfer leadership to this node",
+                level::MIN,
+                level::PREVIOUS_RELEASE
+            ));
+        }
+    }
+
     /// Catches an old copy of the data directory that has passed the [startup check](crate::cluster::directory_check)
     /// because no peer replied. The next start has a higher incarnation, and repeats that check.
     async fn stop_if_superseded(&self) {
-        let CatchUp { batcher, shared, tasks, .. } = self;
+        let CatchUp { batcher, shared, .. } = self;
         if shared.read_async(|replicated| batcher.is_superseded(&replicated.origins)).await {
             let why =
                 std::io::Error::other("the log holds writes from a later start of this node; restart it");
-            let error = Error::system("the data directory is an older copy", why);
-            let supervisor = self.supervisor.clone();
-            tasks.spawn_tracked(async move { supervisor.fail(error).await });
-            // The stop cancels this task.
-            std::future::pending::<()>().await;
+            self.fail(Error::system("the data directory is an older copy", why)).await;
         }
+    }
+
+    /// Stops the node, and does not return.
+    async fn fail(&self, error: Error) {
+        let supervisor = self.supervisor.clone();
+        self.tasks.spawn_tracked(async move { supervisor.fail(error).await });
+        // The stop cancels this task.
+        std::future::pending().await
     }
 }

@@ -227,6 +227,11 @@ impl NodeConfig {
         health::timeout(self.staleness_max, self.limits.hold, self.election)
     }
 
+    /// Whether a test has made it a release that does not look for older peers.
+    pub(crate) fn acts_as_older_release(&self) -> bool {
+        self.feature_level < level::MIN
+    }
+
     /// In a simulation, nothing may depend on the real host or process.
     pub(crate) fn is_simulated(&self) -> bool {
         matches!(self.executor, Executor::Later(_))

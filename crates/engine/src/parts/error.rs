@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::cluster::older_cluster::OlderPeer;
 use crate::host::binding::Unbound;
 use crate::services::restore::RestoreError;
 
@@ -59,6 +60,12 @@ impl Error {
 impl From<Unbound> for Error {
     fn from(Unbound { address, source }: Unbound) -> Error {
         Error::Bind { address, source: Arc::new(source) }
+    }
+}
+
+impl From<OlderPeer> for Error {
+    fn from(peer: OlderPeer) -> Error {
+        Error::system("the cluster is too old", std::io::Error::new(std::io::ErrorKind::Unsupported, peer))
     }
 }
 

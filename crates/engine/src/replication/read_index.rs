@@ -191,6 +191,9 @@ impl ReadIndexQueue {
                 leadership.mark_unchanged();
                 let (requested, mut confirmed) = (Instant::now(), None);
                 let attempt = tokio::time::timeout(ATTEMPT_TIMEOUT, async {
+                    if !source.shared.has_serving_level() {
+                        return None;
+                    }
                     let read_index = *confirmed.insert(source.request(wants_lease).await?);
                     Some(source.wait_applied(read_index, requested).await)
                 });

@@ -57,8 +57,10 @@ impl Default for Replicated {
 
 impl Replicated {
     pub fn new() -> Replicated {
+        let mut state = State::new(Seed([0; 16]));
+        state.feature_level = 0;
         Replicated {
-            state: State::new(Seed([0; 16])),
+            state,
             origins: Origins::default(),
             highest_ids: BTreeMap::new(),
             level: 0,

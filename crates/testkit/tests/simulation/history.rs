@@ -62,8 +62,6 @@ pub(crate) struct Record {
     pub(crate) written_to_clients: Vec<u8>,
     /// The entries and batches that were applied since the last step, in order, each with its node.
     pub(crate) applied: Vec<(u32, Applied)>,
-    /// The time from which undelivered elements are put back, in microseconds.
-    pub(crate) redelivery_from: Option<u64>,
     /// The time of the last event, in microseconds.
     last: u64,
 }
@@ -83,7 +81,6 @@ impl Record {
             pipelines: Vec::new(),
             written_to_clients: Vec::new(),
             applied: Vec::new(),
-            redelivery_from: None,
             last: 0,
         }))
     }

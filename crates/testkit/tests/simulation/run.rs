@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use quorate_chaos::{SharedState, Workload};
 use quorate_engine::admin::NodeReport;
-use quorate_engine::session::{Backend, ReadMode};
+use quorate_engine::level;
+use quorate_engine::session::Backend;
 use quorate_engine::{Error, Node, Phase};
 use quorate_history::History;
 
@@ -46,8 +47,6 @@ const PENDING_DELIVERY_MAX: Duration = Duration::from_secs(11);
 /// A key may expire early by one part in this many of its TTL: host clocks run up to 6 % fast, and cluster time slews
 /// by a sixteenth.
 pub(crate) const DRIFT: u64 = 8;
-/// The lowest feature level in a run of mixed versions: that of 0.3.0.
-const MIXED_LEVEL_MIN: u32 = 5;
 
 /// Nodes have different leader priorities if the seed, divided by the first number, leaves the second. The corpus has no
 /// such seed besides liveness runs, which have no priorities.
@@ -121,8 +120,8 @@ pub(crate) struct Run {
     pub(crate) forked: Option<u32>,
     /// Makes this a liveness run.
     scenario: Option<Scenario>,
-    /// The nodes' `hold-max`, unless some start below the feature level that bounds late writes.
-    bounded_hold: Option<Duration>,
+    /// The nodes' `hold-max`.
+    hold: Duration,
     opening: Option<Opening>,
     busy_until: Duration,
     /// The mode of the probing reads on nodes that are behind, if any.
@@ -157,7 +156,7 @@ impl Run {
         let drift = if seeds.below(2) == 0 { seeds.below(400_000) as i64 - 200_000 } else { 0 };
         let disk_pause = between(&seeds, 1, 5);
         let site = Site::of(seed, nodes);
-        let mixed_levels = world::options(1, 1, quotas).feature_level - MIXED_LEVEL_MIN + 1;
+        let mixed_levels = world::options(1, 1, quotas).feature_level - level::MIN + 1;
         let hosts = (1..=nodes).map(|number| {
             let config = HostOptions {
                 number,
@@ -221,7 +220,7 @@ impl Run {
             site,
             forked: None,
             scenario,
-            bounded_hold: (!is_mixed).then(|| hold.unwrap_or(world::options(1, 1, quotas).limits.hold)),
+            hold: hold.unwrap_or(world::options(1, 1, quotas).limits.hold),
             opening,
             busy_until,
             steps: 0,
@@ -288,9 +287,8 @@ impl Run {
     fn check_history(&self) -> Result<(), String> {
         let record = self.record.lock();
         let losses = self.invariants.losses.found();
-        replies::check(&record.history, &self.invariants.time, self.nodes, self.bounded_hold, losses)?;
-        let redelivery_from = record.redelivery_from.unwrap_or(u64::MAX);
-        deliveries::check(&record.history, &record.written_to_clients, redelivery_from, losses)
+        replies::check(&record.history, &self.invariants.time, self.nodes, self.hold, losses)?;
+        deliveries::check(&record.history, &record.written_to_clients, losses)
     }
 
     /// Adds a client of each workload and some more, or clients of only two workloads, which then interact more.
@@ -416,8 +414,9 @@ impl Run {
                 now.as_millis(),
                 &mut record.trace,
             )?;
-            if record.redelivery_from.is_none() && deliveries::redelivers(node) {
-                record.redelivery_from = u64::try_from(now.as_micros()).ok();
+            let level = node.with_state(|state| state.feature_level);
+            if level < level::MIN && node.readiness().is_ok() {
+                return Err(format!("node {number} serves at feature level {level}"));
             }
         }
         self.invariants.rollbacks.check(&self.hosts)?;

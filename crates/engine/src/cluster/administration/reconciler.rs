@@ -36,8 +36,8 @@ impl Cluster {
             tokio::select! {
                 () = stop.cancelled() => return,
                 _ = ticker.tick() => {}
-                // The nodes of a new cluster wait for their first level.
-                Ok(()) = leadership.changed(), if self.shared.level() == level::NEW => {
+                // No node serves below that level.
+                Ok(()) = leadership.changed(), if self.shared.level() < level::MIN => {
                     if leadership.borrow().leader_is_me {
                         self.raise_level().await;
                     }
@@ -99,11 +99,13 @@ impl Cluster {
         }
         let _guard = self.change_lock.lock().await;
         let members = self.raft.members();
-        let others = members.nodes.keys().filter(|node| **node != self.me);
-        let reports = join_all(others.map(|node| self.peers.report(*node, REPORT_TIMEOUT))).await;
-        let known = reports.into_iter().map(|report| Some(report?.feature_level));
-        if let Some(level) = level::raised(current, own, known) {
-            tracing::info!(level, "all nodes support a higher feature level; raising the cluster's level");
+        let others = Vec::from_iter(members.nodes.keys().copied().filter(|node| *node != self.me));
+        let reports = join_all(others.iter().map(|node| self.peers.report(*node, REPORT_TIMEOUT))).await;
+        let known = Vec::from_iter(reports.into_iter().map(|report| Some(report?.feature_level)));
+        let replied = others.into_iter().zip(&known).filter_map(|(node, level)| level.map(|_| node));
+        let is_quorum = members.is_quorum(&replied.chain([self.me]).collect());
+        if let Some(level) = level::raised(current, own, &known, is_quorum) {
+            tracing::info!(level, "raising the cluster's feature level");
             // The sender is dropped once the entry is applied. A rejected proposal is repeated in the next round.
             let (refused, settled) = oneshot::channel();
             let refused = Box::new(move |why| drop(refused.send(why)));

@@ -6,21 +6,11 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use quorate_engine::Node;
-use quorate_engine::session::Backend;
 use quorate_history::{Action, History, Outcome, Reply};
 use tokio::io::AsyncWrite;
 
 use super::losses::Loss;
 use crate::history::SharedRecord;
-
-/// The feature level from which elements are put back.
-const FROM_LEVEL: u32 = 2;
-
-/// Returns whether the node has applied that level. Before the first batch, the level is not yet meaningful.
-pub(crate) fn redelivers(node: &Node) -> bool {
-    node.with_state(|state| (FROM_LEVEL..u32::MAX).contains(&state.feature_level))
-}
 
 /// A writer that records everything that a node sends to a client.
 pub(crate) struct RecordingWriter<W> {
@@ -54,15 +44,15 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for RecordingWriter<W> {
 struct Queue<'a> {
     pushed: Vec<&'a str>,
     popped: HashSet<&'a str>,
-    /// Unanswered pops that may have consumed an element: non-blocking ones, and those before `from`.
+    /// Unanswered non-blocking pops, which may have consumed an element.
     takers: usize,
     /// Whether the last pop found nothing.
     is_empty: bool,
 }
 
-/// Checks a history that ends with all queues drained. `written` is everything that nodes wrote to clients, and `from`
-/// is the time from which elements are put back, in microseconds. A push that overlaps one of the `losses` may be lost.
-pub(crate) fn check(history: &History, written: &[u8], from: u64, losses: &[Loss]) -> Result<(), String> {
+/// Checks a history that ends with all queues drained. `written` is everything that nodes wrote to clients.
+/// A push that overlaps one of the `losses` may be lost.
+pub(crate) fn check(history: &History, written: &[u8], losses: &[Loss]) -> Result<(), String> {
     let mut queues: BTreeMap<&str, Queue<'_>> = BTreeMap::new();
     for operation in &history.operations {
         let may_be_lost = losses.iter().any(|loss| loss.overlaps(operation));
@@ -75,7 +65,7 @@ pub(crate) fn check(history: &History, written: &[u8], from: u64, losses: &[Loss
                 let queue = queues.entry(queue).or_default();
                 match &operation.outcome {
                     Outcome::Answered(_, Reply::Text(element)) => drop(queue.popped.insert(element)),
-                    Outcome::Unknown(_) => queue.takers += usize::from(!waits || operation.called < from),
+                    Outcome::Unknown(_) => queue.takers += usize::from(!waits),
                     Outcome::Answered(..) | Outcome::Refused(..) => {}
                 }
                 queue.is_empty = operation.reply() == Some(&Reply::Nil);

@@ -16,19 +16,19 @@ use super::time::Time;
 use crate::run::DRIFT;
 use crate::sim::network;
 
-/// `hold` is that of the nodes, unless the run lacks the feature level that bounds late writes.
+/// `hold` is that of the nodes.
 pub(crate) fn check(
     history: &History,
     time: &Time,
     nodes: u32,
-    hold: Option<Duration>,
+    hold: Duration,
     losses: &[Loss],
 ) -> Result<(), String> {
     // A loss can set cluster time back.
-    let hold = hold.filter(|_| losses.is_empty()).unwrap_or(Duration::MAX);
+    let hold = if losses.is_empty() { hold } else { Duration::MAX };
     let tolerances = Tolerances { drift: DRIFT, ..Tolerances::with_hold(hold) };
     if let Some(loss) = losses.first() {
-        check(&before(history, loss.from.as_micros() as u64), time, nodes, None, &[])?;
+        check(&before(history, loss.from.as_micros() as u64), time, nodes, Duration::MAX, &[])?;
     }
     let is_exposed = |operation: &&Operation| {
         !operation.is_rejected() && losses.iter().any(|loss| loss.overlaps(operation))
