@@ -158,9 +158,7 @@ fn fetch(
     for url in unavailable {
         match client(url, STREAM_TIMEOUT).get_stream("/v1/backups/stream") {
             Ok(body) => return save_stream(body, part),
-            Err(error) if error.is_busy() => last_failure = error.into(),
-            // Older versions lack the route.
-            Err(_) => {}
+            Err(error) => last_failure = error.into(),
         }
     }
     Err(last_failure)

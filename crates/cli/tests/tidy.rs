@@ -349,6 +349,27 @@ fn engine_layers_use_only_lower_layers() {
     assert_none("imports from a higher layer or from the crate root", &found);
 }
 
+/// No client is served below `level::MIN`, so the features up to that level are optional only in the replay of a log.
+#[test]
+fn only_the_crates_that_apply_entries_check_old_feature_levels() {
+    let table = read("crates/commands/src/levels.rs");
+    let (old, _) =
+        table.split_once(&format!("\n    {} {{", quorate_engine::level::MIN + 1)).expect("the next level");
+    let is_constant = |name: &&str| name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'));
+    let names = old.lines().filter_map(|line| line.trim().strip_suffix(';')).filter(is_constant);
+    let features = Vec::from_iter(names.map(|name| format!("State::{name}")));
+    assert!(features.contains(&"State::LEASES".to_owned()), "{features:?}");
+    let mut found = Vec::new();
+    for krate in crates().iter().filter(|krate| !["commands", "machine"].contains(&krate.as_str())) {
+        for file in files(&format!("crates/{krate}"), ".rs") {
+            let (text, is_test) = (read(&file), file.contains("/tests"));
+            let used = features.iter().filter(|feature| !is_test && text.contains(*feature));
+            found.extend(used.map(|feature| format!("{file}: {feature}")));
+        }
+    }
+    assert_none("checks of a feature level that every serving cluster has", &found);
+}
+
 /// Only Raft and tools drive them, so they must not depend on a runtime.
 #[test]
 fn the_state_machine_and_recovery_need_no_async_runtime() {

@@ -87,7 +87,7 @@ pub fn declared_file(bytes: &[u8]) -> bool {
     let files: Vec<_> = kinds.into_iter().filter_map(|kind| Declaration::parse(kind, bytes).ok()).collect();
     for (file, has_password_file) in files.iter().flat_map(|file| [(file, false), (file, true)]) {
         let mut machine = Machine::new(State::new(Seed([0; 16])));
-        let plan = |state: &State| file.plan(&Configuration::of(state, u32::MAX), has_password_file);
+        let plan = |state: &State| file.plan(&Configuration::of(state), has_password_file);
         let commands = plan(&machine.state);
         if commands.iter().all(|command| !matches!(machine.run(command), Value::Error(_))) {
             assert!(plan(&machine.state).is_empty(), "one plan is enough");

@@ -102,8 +102,6 @@ pub use state::{DecodeError, Scripts, State, StateDecoder, StateEncoder, StateSn
 pub use streams::progress::group_lag;
 pub use streams::read::{XreadBlock, resolve_last_ids, xread_block};
 pub use table::{all_commands, commands, lookup, resolve};
-pub use version::redis_version;
+pub use version::REDIS_VERSION;
+use version::redis_version;
 pub use work_estimate::{SHORT_WORK_BYTES_MAX, later_work_bytes, work_bytes};
-
-/// The version of Redis whose behaviour clients may rely on at every feature level; see [`redis_version`].
-pub const REDIS_VERSION: &str = "7.2.4";

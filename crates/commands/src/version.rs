@@ -1,10 +1,11 @@
-//! The version of Redis that a cluster reports.
-//!
-//! Client libraries enable features by this number, so it must not exceed what the oldest node can do.
+//! The version of Redis that a cluster reports. Client libraries enable features by this number.
 
-use crate::{REDIS_VERSION, State};
+use crate::State;
 
-/// The version that a cluster at this feature level reports.
-pub fn redis_version(feature_level: u32) -> &'static str {
-    if feature_level >= State::REDIS_7_4 { "7.4.0" } else { REDIS_VERSION }
+/// The version of Redis whose behaviour clients may rely on.
+pub const REDIS_VERSION: &str = "7.4.0";
+
+/// The version that a script sees in an entry of this feature level.
+pub(crate) fn redis_version(feature_level: u32) -> &'static str {
+    if feature_level >= State::REDIS_7_4 { REDIS_VERSION } else { "7.2.4" }
 }

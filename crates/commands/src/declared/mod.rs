@@ -71,13 +71,12 @@ pub enum InvalidFile {
 pub struct Configuration {
     users: Users,
     settings: Settings,
-    feature_level: u32,
 }
 
 impl Configuration {
-    /// Captures the configuration of a cluster that is at this feature level.
-    pub fn of(state: &State, feature_level: u32) -> Configuration {
-        Configuration { users: state.users.clone(), settings: state.settings.clone(), feature_level }
+    /// Captures the configuration of a cluster.
+    pub fn of(state: &State) -> Configuration {
+        Configuration { users: state.users.clone(), settings: state.settings.clone() }
     }
 
     /// Whether clients are admitted without a password.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{Configuration, InvalidFile, Words, invalid, parse_lines, words};
 use crate::Settings;
-use crate::settings::{Kind, Scope, SettingId, Value, check_level};
+use crate::settings::{Kind, Scope, SettingId, Value};
 
 const DECLARED: SettingId = SettingId::of("declared-settings");
 const FIRST_PASSWORD_SET: SettingId = SettingId::of("first-auth-placed");
@@ -60,9 +60,7 @@ impl DeclaredSettings {
         }
         wanted.extend(self.0.iter().map(|(name, (id, value))| (*name, (*id, value))));
         let names = Value::Text(self.0.keys().copied().collect::<Vec<_>>().join(" ").into());
-        if check_level(DECLARED.row().name.as_bytes(), current.feature_level).is_ok() {
-            wanted.insert(DECLARED.row().name, (DECLARED, &names));
-        }
+        wanted.insert(DECLARED.row().name, (DECLARED, &names));
         wanted.retain(|_, (id, value)| current.settings.value(*id) != *value);
         (!wanted.is_empty()).then(|| config_set(wanted.into_values()))
     }

@@ -17,7 +17,7 @@ fn parse(kind: FileKind, text: &str) -> Declaration {
 /// Runs the file's plan, and returns the number of its commands.
 fn apply(machine: &mut Machine, kind: FileKind, text: &str, has_password_file: bool) -> usize {
     let file = parse(kind, text);
-    let plan = |machine: &Machine| file.plan(&Configuration::of(&machine.state, u32::MAX), has_password_file);
+    let plan = |machine: &Machine| file.plan(&Configuration::of(&machine.state), has_password_file);
     let commands = plan(machine);
     for command in &commands {
         let reply = machine.run(command);
@@ -106,12 +106,6 @@ fn a_removed_setting_is_reset_and_an_unlisted_one_is_left_alone() {
     assert_eq!(machine.state.settings.text(SettingId::of("declared-settings")), "maxmemory-policy");
     machine.run(&["CONFIG", "SET", "maxmemory", "1gb"]);
     assert_eq!(apply(&mut machine, FileKind::Settings, "maxmemory-policy allkeys-lru", false), 0);
-}
-
-#[test]
-fn older_nodes_are_sent_no_setting_that_they_do_not_know() {
-    let plan = parse(FileKind::Settings, "timeout 5").plan(&Configuration::of(&machine().state, 4), false);
-    assert_eq!(plan, [words(["CONFIG", "SET", "timeout", "5"])]);
 }
 
 #[test]

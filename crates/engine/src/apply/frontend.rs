@@ -202,7 +202,7 @@ impl<'a> ClientFrontend<'a> {
         }
         match slot {
             Slot::Transaction(transaction) => batch.run_next(self, reply, |batch, this, runs, reply| {
-                this.calls.has_own_time = batch.state().feature_level >= State::UNIQUE_TIME;
+                this.calls.has_own_time = true;
                 match runs {
                     Err(error) => transaction.write_abort(&error, reply),
                     Ok(runs) => transaction.write_reply(runs, reply, |queued, args, reply| {

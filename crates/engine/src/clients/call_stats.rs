@@ -51,7 +51,7 @@ pub(crate) struct CallContext<'a> {
     unsettled: Option<&'a Unsettled>,
     /// Whether the requests run at their position in the log.
     is_in_log: bool,
-    /// Whether they are part of a transaction in the log that has its own time.
+    /// Whether they are part of a transaction in the log, which has its own time.
     pub(crate) has_own_time: bool,
     /// In the log, the keys that a tracking client's script has read.
     script_reads: RefCell<Option<Box<TrackedRead>>>,

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
@@ -103,8 +103,6 @@ pub struct ServerContext {
     pub(crate) hooks: HostHooks,
     tunables: RwLock<Arc<Tunables>>,
     version: AtomicU64,
-    /// The cluster's feature level, so that `HELLO` need not lock the state.
-    feature_level: AtomicU32,
     peak_bytes: AtomicU64,
     output_bytes: AtomicUsize,
     /// The [`PEAK_SECONDS`] period since startup that the buffer peaks belong to.
@@ -187,7 +185,6 @@ impl ServerContext {
             slow_threshold_micros: AtomicU64::new(tunables.slow_threshold_micros()),
             tunables: RwLock::new(Arc::new(tunables)),
             version: AtomicU64::new(0),
-            feature_level: AtomicU32::new(0),
             peak_bytes: AtomicU64::new(0),
             output_bytes: AtomicUsize::new(0),
             peak_period: AtomicU64::new(0),
@@ -203,10 +200,6 @@ impl ServerContext {
 
     /// Copies the replicated settings and users if they have changed. Cheap if they have not.
     pub fn refresh(&self, state: &State) {
-        // All connections call this, so avoid writing to the shared cache line.
-        if self.feature_level() != state.feature_level {
-            self.feature_level.store(state.feature_level, Ordering::Relaxed);
-        }
         self.key_accesses.note_scripts(state);
         let is_current = |known: &Tunables| {
             known.settings == state.settings
@@ -232,10 +225,6 @@ impl ServerContext {
         if !before.users.is_same(&state.users) {
             self.apply_user_changes(&before.users, &state.users);
         }
-    }
-
-    pub(crate) fn feature_level(&self) -> u32 {
-        self.feature_level.load(Ordering::Relaxed)
     }
 
     /// Caps the number of connections at the node's capacity.

@@ -59,11 +59,7 @@ impl KeyAccesses {
     pub(crate) fn refresh(&self, state: &State) {
         let is_enabled = quorate_commands::tracks_reads(&state.settings);
         let was_enabled = self.is_enabled.swap(is_enabled, Ordering::Relaxed);
-        if is_enabled
-            && !was_enabled
-            && state.feature_level >= State::EARLIER_READS
-            && state.keyspace.memory_bytes() > 0
-        {
+        if is_enabled && !was_enabled && state.keyspace.memory_bytes() > 0 {
             self.catch_up.send_replace(CatchUp::Reporting);
         }
     }

@@ -33,7 +33,7 @@ pub(crate) fn advertised(announced: &str) -> &str {
     if is_connectable { announced } else { "" }
 }
 
-/// Parses the peer address that another node advertises. Version 0.1.0 advertises none.
+/// Parses the peer address that another node advertises.
 pub(crate) fn parse_advertised(body: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(body).ok().filter(|text| text.len() <= ADDRESS_BYTES_MAX)?;
     (text.bytes().all(|byte| byte.is_ascii_graphic()) && !advertised(text).is_empty()).then_some(text)
@@ -89,8 +89,8 @@ impl Cluster {
         leader.is_some_and(|leader| leader == self.me || self.peers.transport().is_connected(leader))
     }
 
-    /// Sends this node's address to a leader that cannot reach it, as an administrator would. A leader of version 0.1.0
-    /// dials only the addresses in the membership, and any leader may be where this node cannot reach it.
+    /// Sends this node's address to a leader that cannot reach it, as an administrator would. The leader may be
+    /// where this node cannot reach it either.
     pub(crate) async fn advertise_to_leader(&self) {
         let addresses = self.local.announced().clone();
         if advertised(&addresses.peer).is_empty() {

@@ -328,7 +328,7 @@ impl Cluster {
         let successor = self.pick_successor(&self.raft.members(), &self.leader_view().await, leaving).await?;
         self.transfer_to(successor).await?;
         // The new leader makes the change.
-        Err(reject(RefusalKind::Busy, LEADERSHIP_TRANSFERRED))
+        Err(reject(RefusalKind::Busy, "leadership has been transferred first; repeat the request"))
     }
 
     /// Resolves when a node reports that it is draining, or stops accepting connections.
@@ -479,8 +479,6 @@ impl Cluster {
 const TRANSFERS_MAX: usize = 3;
 /// How long after the old leader a node learns of the new one, at most.
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Do not reword: a node of version 0.1.0 retries on the new leader only after exactly this text.
-const LEADERSHIP_TRANSFERRED: &str = "the leadership has been handed over first; ask again";
 
 fn done(message: String, nodes: Vec<u64>) -> Done {
     Done { changed: true, message, nodes }
@@ -528,13 +526,5 @@ pub(crate) fn addresses(info: &NodeInfo) -> Addresses {
         resp: info.resp.clone(),
         admin: info.admin.clone(),
         sentinel: info.sentinel.clone(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_text_that_version_0_1_0_matches_is_unchanged() {
-        assert_eq!(super::LEADERSHIP_TRANSFERRED, "the leadership has been handed over first; ask again");
     }
 }

@@ -17,9 +17,8 @@
 //!
 //! Limit: peers remember only what they have seen since they started, and the incarnations that have written to the
 //! log. If all nodes restart at once or are rolled back together, none knows more. A start that ends before this check
-//! still counts as an incarnation, so later starts may be caught only by the length of their log. Version 0.1.0 does
-//! not reply to the query. A node that passes for lack of replies stops once the log reveals the later start
-//! (`parts::catch_up`).
+//! still counts as an incarnation, so later starts may be caught only by the length of their log. A node that
+//! passes for lack of replies stops once the log reveals the later start (`parts::catch_up`).
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -222,7 +221,7 @@ mod tests {
         let past =
             history_of(&source.peers, running, &AtomicBool::default(), &HistoryQuery { cluster, node: 9 });
         assert!(last_committed(&[NodeHistory::default(), past, NodeHistory::default()]) >= committed);
-        assert_eq!(last_committed(&[NodeHistory::default()]), None, "version 0.1.0 says nothing of it");
+        assert_eq!(last_committed(&[NodeHistory::default()]), None, "a starting peer knows none");
         node.kill().await;
     }
 

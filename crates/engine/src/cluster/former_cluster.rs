@@ -3,7 +3,6 @@
 //! `peers` need not list the former cluster: it may have grown by joins since. But its members go on connecting to the
 //! node's address, at least once in 1.5 seconds. So a blank node listens before it takes part in forming a cluster. A
 //! member that finds a blank node also sends it an invitation with its own address, through which the node rejoins.
-//! Version 0.2.0 connects, but sends no invitation.
 //!
 //! With managed membership, the node also searches for members itself ([`crate::membership::introductions`]).
 //!

@@ -25,10 +25,6 @@ use tokio::time::Instant;
 
 use crate::membership::rules;
 
-/// How far a read's time may run ahead of the newest applied timestamp. Shorter than the shortest election, and longer
-/// than the largest gap between two timestamps (see `leader.rs`).
-pub const GRANT: Duration = Duration::from_millis(450);
-
 /// The clock skew above which the operator is warned.
 pub const APART_MAX: Duration = Duration::from_secs(1);
 
@@ -292,11 +288,6 @@ pub struct LeaderClock {
 }
 
 impl LeaderClock {
-    /// Creates the clock of a leader that knows only the newest timestamp. It starts above any time given to a read.
-    pub fn new(applied: Millis) -> LeaderClock {
-        LeaderClock::new_at(plus_grant(applied), Instant::now())
-    }
-
     /// Creates a clock that showed `time` at `at`.
     pub(crate) fn new_at(time: Millis, at: Instant) -> LeaderClock {
         LeaderClock { nanos: i128::from(time.0) * NANOS_PER_MILLI, at }
@@ -316,17 +307,8 @@ impl LeaderClock {
         micros(self.nanos + self.elapsed(at))
     }
 
-    /// Returns the next entry's timestamp, slewed towards `now`. With `None`, it follows the monotonic clock.
-    pub fn timestamp(&mut self, now: Option<Millis>) -> Millis {
-        let target = |now: Millis| {
-            let least = now.0.saturating_mul(1000);
-            SlewTarget { least, most: least.saturating_add(999), read_at: Instant::now() }
-        };
-        self.slew(now.map(target));
-        millis(self.nanos)
-    }
-
-    /// Like [`LeaderClock::timestamp`], in microseconds.
+    /// Returns the next entry's timestamp in microseconds, slewed towards `target`. With `None`, it follows the monotonic
+    /// clock.
     pub(crate) fn slew(&mut self, target: Option<SlewTarget>) -> i64 {
         let at = Instant::now();
         let elapsed = self.elapsed(at) / if Mutation::TimeLost.is_on() { 2 } else { 1 };
@@ -343,11 +325,6 @@ impl LeaderClock {
     /// Adds time that the monotonic clock has missed.
     pub(crate) fn skip(&mut self, missed: Duration) {
         self.nanos += missed.as_nanos().cast_signed();
-    }
-
-    /// Returns the time for a read index. `applied` is the newest applied timestamp.
-    pub fn read_time(&mut self, now: Option<Millis>, applied: Millis) -> Millis {
-        self.timestamp(now).min(plus_grant(applied))
     }
 
     /// Follows a recent reading of the leader's clock. A reading below this clock's slowest rate was delayed in
@@ -378,10 +355,6 @@ fn micros(nanos: i128) -> i64 {
 
 fn saturate(number: i128) -> i64 {
     i64::try_from(number).unwrap_or(if number < 0 { i64::MIN } else { i64::MAX })
-}
-
-pub(crate) fn plus_grant(time: Millis) -> Millis {
-    Millis(time.0.saturating_add(GRANT.as_millis() as i64))
 }
 
 /// Returns this node's wall-clock time, for display only.
@@ -472,6 +445,12 @@ mod tests {
         }
     }
 
+    fn slew_towards(clock: &mut LeaderClock, wish_ms: Option<i64>) -> Millis {
+        let target =
+            |least: i64| SlewTarget { least, most: least.saturating_add(999), read_at: Instant::now() };
+        Millis(clock.slew(wish_ms.map(|ms| target(ms.saturating_mul(1000)))) / 1000)
+    }
+
     #[tokio::test(start_paused = true)]
     async fn time_is_corrected_by_a_sixteenth_at_most() {
         let cases = [
@@ -485,28 +464,15 @@ mod tests {
         for (wish, expected) in cases {
             let mut clock = LeaderClock::new_at(Millis(0), Instant::now());
             advance(Duration::from_millis(1_600)).await;
-            assert_eq!(clock.timestamp(wish.map(Millis)), Millis(expected), "towards {wish:?}");
+            assert_eq!(slew_towards(&mut clock, wish), Millis(expected), "towards {wish:?}");
         }
         // Frequent updates lose nothing to rounding.
         let mut clock = LeaderClock::new_at(Millis(0), Instant::now());
         for _ in 0..10_000 {
             advance(Duration::from_micros(100)).await;
-            clock.timestamp(Some(Millis(i64::MAX)));
+            slew_towards(&mut clock, Some(i64::MAX));
         }
         assert!((1_061..=1_063).contains(&clock.now().0), "{:?}", clock.now());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_read_time_stays_within_the_grant_and_below_later_timestamps() {
-        let mut clock = LeaderClock::new(Millis(0));
-        let timestamp = clock.timestamp(None);
-        assert_eq!(timestamp, plus_grant(Millis(0)), "earlier reads may have seen this time");
-        advance(Duration::from_millis(200)).await;
-        let read_index = clock.read_time(None, timestamp);
-        assert_eq!(read_index, Millis(timestamp.0 + 200));
-        assert!(clock.timestamp(Some(Millis(0))) >= read_index);
-        advance(Duration::from_secs(5)).await;
-        assert_eq!(clock.read_time(None, timestamp), plus_grant(timestamp), "no timestamp gets through");
     }
 
     #[tokio::test(start_paused = true)]

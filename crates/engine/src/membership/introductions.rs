@@ -35,7 +35,7 @@ pub(crate) struct Introduction {
     pub(crate) is_blank: bool,
     pub(crate) is_ready: bool,
     pub(crate) wanted_voters: u32,
-    /// Whether it has any entry or snapshot, once it runs under its id. Version 0.3.0 does not say.
+    /// Whether it has any entry or snapshot, once it runs under its id.
     pub(crate) has_log: Option<bool>,
     /// In a response: a log index at which the requester had been removed.
     pub(crate) removed_at: Option<u64>,

@@ -20,7 +20,7 @@ pub struct NodeMetrics {
     pub report: NodeReport,
     /// The highest commit index that the node knows.
     pub committed: u64,
-    /// The term, leader and index of the last entry on the node's disk. Versions before 0.6.0 do not report it.
+    /// The term, leader and index of the last entry on the node's disk.
     pub last_entry: Option<(u64, u64, u64)>,
     /// Whether the node is a voter.
     pub voter: bool,

@@ -2,7 +2,6 @@
 //!
 //! Until the node knows its cluster, no request is queued here: a session waits for the start, or gets `-LOADING`.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -281,13 +280,7 @@ impl Backend for Node {
         if self.inner.lifecycle.departure() == Departure::Draining {
             return Admission::Draining;
         }
-        if self.inner.common.shared.out_of_memory() {
-            return Admission::OutOfMemory;
-        }
-        // Until the log can carry the memory pressure, each node protects itself from its own clients.
-        let is_under_pressure = self.inner.common.peers.is_under_pressure.load(Ordering::Relaxed)
-            && self.inner.common.shared.level() < State::MEMORY_BUDGET;
-        if is_under_pressure { Admission::MemoryPressure { runs_scripts: true } } else { Admission::Open }
+        if self.inner.common.shared.out_of_memory() { Admission::OutOfMemory } else { Admission::Open }
     }
 
     fn readiness(&self) -> Result<(), NotReady> {

@@ -146,7 +146,6 @@ fn calls_between_nodes_are_those_of_the_released_version() {
         ("pong", pong(true)),
         ("pong-to-a-stranger", pong(false)),
         ("barrier", ReadIndex { index: 9, time: Millis(1_700_000_000_123) }.encode().to_vec()),
-        ("taken", peers::BATCH_ACCEPTED.to_vec()),
         ("again", peers::BATCH_RESEND.to_vec()),
         ("kinds-of-control", vec![peers::PING, peers::READ_INDEX, peers::PROGRESS]),
         ("kinds-of-admin", vec![peers::DISCOVER, peers::FORM, peers::JOIN, peers::CALL, peers::REPORT]),

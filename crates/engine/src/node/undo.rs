@@ -12,7 +12,7 @@ use quorate_resp::{Protocol, Request};
 use crate::membership::admin::{Refusal, RefusalKind};
 use crate::node::Node;
 use crate::requests::group::{Failure, Queued, Slot, Style, Transaction, Watched};
-use crate::session::{Admission, Backend};
+use crate::session::Backend;
 
 /// The most keys in one log entry, so that other clients' requests do not wait long for it.
 const GROUP_KEYS_MAX: usize = 1024;
@@ -50,9 +50,7 @@ impl Node {
     pub async fn restore_keys(&self, restores: Vec<KeyRestore>) -> Result<RestoreOutcome, Refusal> {
         let mut outcome = RestoreOutcome::default();
         let bytes = restores.iter().map(|restore| restore.key.len() + restore.payload.len()).sum();
-        if matches!(self.admission(), Admission::MemoryPressure { .. })
-            || !self.context().memory.fits_log(bytes)
-        {
+        if !self.context().memory.fits_log(bytes) {
             (0..restores.len()).for_each(|position| outcome.fail(position, MEMORY_PRESSURE.into()));
         } else {
             let groups = restores.chunks(GROUP_KEYS_MAX).map(|keys| self.write(transactions(keys).into()));

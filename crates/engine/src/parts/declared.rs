@@ -68,17 +68,12 @@ impl declared::Target for DeclaredTarget {
         self.lifecycle.has_caught_up()
     }
 
-    fn level(&self) -> u32 {
-        self.shared.level()
-    }
-
     fn voters(&self) -> BTreeSet<u64> {
         rules::voters(&self.replication.raft().members()).into_iter().map(|voter| voter.0).collect()
     }
 
     async fn configuration(&self) -> Configuration {
-        let level = self.shared.level();
-        self.shared.read_async(|replicated| Configuration::of(&replicated.state, level)).await
+        self.shared.read_async(|replicated| Configuration::of(&replicated.state)).await
     }
 
     async fn fingerprints(&self, timeout: Duration) -> Reports<Fingerprints> {

@@ -9,7 +9,7 @@ mod monitor;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_commands::{MemoryCeiling, MemoryReport, State};
+use quorate_commands::{MemoryCeiling, MemoryReport};
 use tokio::sync::watch;
 
 use super::{Common, Lifecycle, NodeConfig, ReplicationCell, Tasks};
@@ -108,11 +108,7 @@ impl Memory {
 
     /// Reports the limit and the pressure if they differ from the replicated ones. Returns whether a report was applied.
     async fn report(&self, batcher: &Batcher) -> bool {
-        let (level, memory) = (self.shared.level(), &self.context.memory);
-        if level < State::MEMORY_CEILING {
-            return false;
-        }
-        let pressure = self.data_bytes_max.borrow().filter(|_| level >= State::MEMORY_BUDGET);
+        let (memory, pressure) = (&self.context.memory, *self.data_bytes_max.borrow());
         let own = memory.limit().map(|limit_bytes| {
             let data_bytes_max = pressure.filter(|bytes| *bytes < MemoryCeiling::of_limit(limit_bytes));
             MemoryReport { limit_bytes, data_bytes_max: data_bytes_max.map(|bytes| bytes as u64) }

@@ -11,8 +11,7 @@
 //!
 //! Expiry follows the timestamps alone: a key exists until an entry is applied whose timestamp is at or after its
 //! expiry. A new leader therefore only has to start at or after the newest timestamp in its log. The time that a node
-//! *reports* between timestamps ([`ClusterClock::now`]) is an estimate and decides nothing. Below feature level 3,
-//! reads use a time ahead of the timestamps: see `legacy`.
+//! *reports* between timestamps ([`ClusterClock::now`]) is an estimate and decides nothing.
 //!
 //! After all nodes have stopped, the elapsed time is unknown. The voters' wall clocks ([`crate::host::clock`]) then
 //! decide, and time may jump forward once, before any client is served.
@@ -36,8 +35,6 @@ use tokio::time::Instant;
 use crate::host::clock::{APART_MAX, LeaderClock, SharedClock, SlewTarget};
 use crate::membership::rules;
 use crate::replication::peers::ClockReport;
-
-mod legacy;
 
 /// After a full stop, how long to wait for all voters' clocks if the known ones disagree.
 const CLOCKS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -63,8 +60,6 @@ pub(crate) struct Takeover {
     pub(crate) last: LeaderId,
     /// Whether the previous leader voted for this one, so that it was alive a moment ago and is worth querying.
     pub(crate) is_transfer: bool,
-    /// Whether the cluster has reached feature level `EXPIRY_BY_LOG`.
-    pub(crate) expiry_by_log: bool,
 }
 
 /// A node's view of cluster time.
@@ -110,9 +105,6 @@ struct LeaderTerm {
     /// The cluster time at the start of the term.
     began: Millis,
     members: watch::Receiver<Arc<Members>>,
-    expiry_by_log: bool,
-    /// The latest time that a read index has carried ahead of the timestamps.
-    read_time_max: Millis,
 }
 
 impl State {
@@ -261,18 +253,11 @@ impl ClusterClock {
         Duration::from_millis(u64::try_from(due.since(now)).unwrap_or(0))
     }
 
-    /// Returns the earliest time at which a read may be evaluated, if this node publishes time in `term`. `applied`
-    /// reads the newest applied timestamp.
-    pub(crate) fn read_time(&self, term: u64, applied: impl FnOnce() -> Millis) -> Option<Millis> {
-        let mut state = self.lock();
-        let applied = applied();
-        let leading = state.leading.as_ref().filter(|leading| leading.leader.term == term)?;
-        if !leading.expiry_by_log {
-            return state.legacy_read_time(term, applied, &self.wall);
-        }
+    /// Returns the time for a read index, if this node publishes time in `term`. `applied` is the newest applied timestamp.
+    pub(crate) fn read_index_time(&self, term: u64, applied: Millis) -> Option<Millis> {
+        let began = self.state.lock().leading.as_ref()?.began;
         // Until this leader's first timestamp is applied, the state's clock may predate a full stop.
-        (leading.began <= applied || Mutation::EarlierTerm.is_on())
-            .then_some(applied.max(leading.read_time_max))
+        (began <= applied || Mutation::EarlierTerm.is_on()).then(|| self.next_timestamp(term))?
     }
 
     /// Follows a timestamp of the current leader, or a peer's time. A repeated value is ignored, so the clock keeps
@@ -344,29 +329,25 @@ impl ClusterClock {
     ) {
         let voters = rules::voters(&members.borrow());
         let others = voters.iter().copied().filter(|node| node.0 != leader.node);
-        // A freshly started node queries all voters. A node that has followed the last leader needs none, except for
-        // `legacy`. But timestamps arrive late, and a quick series of leaders would lose that delay each time, so a
-        // live predecessor is queried too.
+        // A freshly started node queries all voters. A node that has followed the last leader needs none. But
+        // timestamps arrive late, and a quick series of leaders would lose that delay each time, so a live predecessor
+        // is queried too.
         let is_sure = self.is_warmed_up();
         let knows_better = |node: NodeId| takeover.is_transfer && node.0 == takeover.last.node;
-        let requested = others
-            .filter(|node| !is_sure || knows_better(*node) || self.must_query(*node, takeover))
-            .map(|node| {
-                let reply = query(node);
-                async move { (node.0, reply.await) }
-            });
+        let requested = others.filter(|node| !is_sure || knows_better(*node)).map(|node| {
+            let reply = query(node);
+            async move { (node.0, reply.await) }
+        });
         let mut replies: FuturesUnordered<_> = requested.collect();
-        // A voter may be dead, so a quorum is enough. Only `legacy` needs one particular reply.
+        // A voter may be dead, so a quorum is enough.
         let mut missing = rules::others_in_quorum(&members.borrow());
-        let mut has_report = takeover.expiry_by_log;
         // A lagging voter may still follow an earlier leader that was ahead. So its time counts only if a live
         // predecessor cannot report its own.
-        let mut awaits_predecessor = takeover.is_transfer && takeover.expiry_by_log;
+        let mut awaits_predecessor = takeover.is_transfer;
         let mut deferred = None;
         while let Some((node, report)) = replies.next().await {
             if let Some(report) = report {
                 let is_predecessor = takeover.last == LeaderId { term: report.led, node };
-                has_report |= is_predecessor;
                 missing = missing.saturating_sub(1);
                 if !awaits_predecessor {
                     self.observe(report.time);
@@ -378,7 +359,7 @@ impl ClusterClock {
                 }
             }
             awaits_predecessor &= node != takeover.last.node;
-            if missing == 0 && takeover.expiry_by_log && !awaits_predecessor {
+            if missing == 0 && !awaits_predecessor {
                 break;
             }
         }
@@ -389,8 +370,8 @@ impl ClusterClock {
             let others = (rules::others_in_quorum(&members.borrow()), voters.len().saturating_sub(1));
             self.resume(takeover.applied, others).await;
         }
-        while let Err(early) = self.begin(leader, takeover, has_report, &members) {
-            tokio::time::sleep(early).await;
+        while !self.begin(leader, takeover.applied, &members) {
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 
@@ -424,32 +405,21 @@ impl ClusterClock {
         self.lock().clock.get_or_insert(clock);
     }
 
-    /// # Errors
-    /// An earlier leader may have published a later time. Retry after the returned delay.
-    fn begin(
-        &self,
-        leader: LeaderId,
-        takeover: Takeover,
-        has_report: bool,
-        members: &watch::Receiver<Arc<Members>>,
-    ) -> Result<(), Duration> {
+    /// Starts to publish time, at `applied` or later. Returns whether it has.
+    fn begin(&self, leader: LeaderId, applied: Millis, members: &watch::Receiver<Arc<Members>>) -> bool {
         let mut state = self.lock();
-        let State { clock: Some(clock), led, successor, .. } = &mut *state else { return Err(RETRY_BACKOFF) };
+        let State { clock: Some(clock), led, successor, .. } = &mut *state else { return false };
         if leader < *successor {
             // This node has been deposed, and will learn so soon.
-            return Err(RETRY_BACKOFF);
+            return false;
         }
         let others = rules::others_in_quorum(&members.borrow());
-        let began = Millis(clock.slew(self.wall.slew_target(others)).div_euclid(1000)).max(takeover.applied);
-        if !has_report && *led != takeover.last {
-            legacy::check_past_grant(began, takeover)?;
-        }
+        let began = Millis(clock.slew(self.wall.slew_target(others)).div_euclid(1000)).max(applied);
         clock.raise(began);
         *led = leader;
         state.follows = leader;
-        let (members, expiry_by_log) = (members.clone(), takeover.expiry_by_log);
-        state.leading = Some(LeaderTerm { leader, began, members, expiry_by_log, read_time_max: Millis(0) });
-        Ok(())
+        state.leading = Some(LeaderTerm { leader, began, members: members.clone() });
+        true
     }
 
     /// Returns how many milliseconds the voters' wall clocks, and this node's, are ahead of cluster time.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorate_commands::State;
 use quorate_keyspace::Millis;
 use quorate_raft::transport::ForwardSender;
 use quorate_raft::{Leadership, NodeId, Raft};
@@ -16,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::apply::shared::SharedState;
 use crate::replication::full_disks::Observed;
 use crate::replication::leader::{Leader, Proposal};
-use crate::replication::peers::{BATCH_ACCEPTED, Peers};
+use crate::replication::peers::Peers;
 use crate::requests::batcher::{Batcher, LeaderLink};
 
 /// How often timeouts are checked and a missing link is retried.
@@ -175,12 +174,8 @@ impl Forwarder {
         let (batcher, ended) = (self.batcher.clone(), link.clone());
         tokio::spawn(async move {
             let listening = async {
-                while let Some((_, reply)) = replies.next().await {
-                    if reply != BATCH_ACCEPTED {
-                        break;
-                    }
-                }
-                // The leader rejected a batch, or is gone.
+                // The leader replies only to a batch that it rejects. If the stream ends, the leader is gone.
+                replies.next().await;
                 batcher.resend();
             };
             ended.run_until_cancelled(listening).await;
@@ -218,7 +213,6 @@ impl LeaderLink for Link {
     fn time(&self) -> Option<Millis> {
         // A time that is too early only costs a resend, by when this node has seen a current timestamp.
         let applied = self.shared.clock();
-        let time = self.leader.time.estimate().map_or(applied, |estimate| estimate.max(applied));
-        (self.shared.level() >= State::WRITE_DEADLINES).then_some(time)
+        Some(self.leader.time.estimate().map_or(applied, |estimate| estimate.max(applied)))
     }
 }

@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use quorate_commands::State;
 use quorate_keyspace::Millis;
 use quorate_mutations::Mutation;
 use quorate_raft::{LeaderId, LeaderRejection, Leadership, NodeId, Raft};
@@ -37,8 +36,6 @@ const TICK_BURST_MAX: u32 = 8;
 /// An idle leader ticks this often, so that the log has a recent time if all nodes stop. Running nodes get the time
 /// from their probes ([`crate::replication::leader_probe`]).
 const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(60);
-/// The same below feature level 3: less than [`crate::host::clock::GRANT`].
-const LEGACY_IDLE_TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often a leader rechecks whether a tick is due, because its clock slews. It also ticks this often while its last
 /// timestamp is unapplied: that entry may have been rejected, and reads wait for a leader's first timestamp.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -86,15 +83,6 @@ impl Leader {
     /// Returns the bytes of the queued batches. Each origin limits its batches in flight, and so this sum.
     pub(crate) fn inbox_bytes(&self) -> usize {
         self.inbox_bytes.load(Relaxed)
-    }
-
-    /// Returns the time for a read index, or `None` unless this node is the ready leader of `term`. That is its cluster
-    /// time, or below feature level 3 the earliest time to read at.
-    pub(crate) fn read_index_time(&self, term: u64, shared: &SharedState) -> Option<Millis> {
-        // A node that applies up to the read index has this level too.
-        let expiry_by_log = shared.level() >= State::EXPIRY_BY_LOG;
-        let least = self.time.read_time(term, || shared.clock())?;
-        if expiry_by_log { self.time.next_timestamp(term) } else { Some(least) }
     }
 
     fn timestamp(&self, term: u64, seed: u64) -> Option<Timestamp> {
@@ -175,13 +163,7 @@ impl Leader {
 
     /// Returns the time until the next tick, unless a batch brings a timestamp first.
     fn until_tick(&self, times: &TickSchedule, shared: &SharedState) -> Duration {
-        let idle = if shared.level() < State::EXPIRY_BY_LOG {
-            LEGACY_IDLE_TICK_INTERVAL
-        } else if shared.clock() < times.time {
-            POLL_INTERVAL
-        } else {
-            IDLE_TICK_INTERVAL
-        };
+        let idle = if shared.clock() < times.time { POLL_INTERVAL } else { IDLE_TICK_INTERVAL };
         let (due, has_more, applied) = (shared.next_due(), shared.has_more_to_evict(), shared.clock());
         let usual = times.until_tick(idle, due, has_more, |due| self.time.until(due));
         if has_more || due <= applied { usual.min(times.until_backlog_tick(applied)) } else { usual }
@@ -224,9 +206,6 @@ impl Leader {
         times: &mut TickSchedule,
     ) {
         let Proposal { mut data, on_rejected: refused } = proposal;
-        if batch::raises_to(&data).is_some_and(|level| level >= State::EXPIRY_BY_LOG) {
-            self.time.end_legacy_reads();
-        }
         let ready = leading.filter(|term| !owes_loss_report(raft, shared, *term));
         let Some(timestamp) = ready.and_then(|term| self.timestamp(term, seed)) else {
             return refused(LeaderRejection::Retry("the leader is not ready"));
@@ -273,10 +252,9 @@ impl Leader {
         let index = raft.read_index().await.ok()?;
         shared.wait_applied(index).await;
         let leader = LeaderId { term, node: self.peers.transport().identity().node.0 };
-        let expiry_by_log = shared.level() >= State::EXPIRY_BY_LOG;
         let last = shared.proposers().before;
         let is_transfer = raft.last_vote_of(NodeId(last.node)) == Some(leader);
-        let takeover = Takeover { applied: shared.clock(), last, is_transfer, expiry_by_log };
+        let takeover = Takeover { applied: shared.clock(), last, is_transfer };
         self.time.follow(shared.proposers().timestamped, takeover.applied);
         let query = |node| self.peers.time(node, term, TIME_QUERY_TIMEOUT);
         self.time.take_over(leader, takeover, raft.members_watch(), query).await;
@@ -289,7 +267,6 @@ impl Leader {
 /// timestamp it holds, so a leader that has applied none since its snapshot may repeat the report.
 fn owes_loss_report(raft: &Raft, shared: &SharedState, term: u64) -> bool {
     raft.unvouched_election(term).is_some_and(|election| shared.proposers().timestamped < election)
-        && shared.level() >= State::MEMORY_COMMITS
         && !Mutation::LossUnreported.is_on()
 }
 

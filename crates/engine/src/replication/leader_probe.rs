@@ -148,10 +148,7 @@ impl LeaderProbe {
             }
         };
         let read_index = timeout(PROBE_TIMEOUT, request).await.ok()??;
-        // Below that level the time is not the leader's clock, and the leader proposes ticks instead.
-        if self.source.shared.level() >= quorate_commands::State::EXPIRY_BY_LOG {
-            self.source.leader.time.observe_probe(read_index.time);
-        }
+        self.source.leader.time.observe_probe(read_index.time);
         let applied = self.source.shared.applied();
         let term = self.source.raft.leadership().borrow().term;
         let mut state = self.state.lock();

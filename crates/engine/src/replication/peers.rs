@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! channel  kind            request                           response (integers are little-endian)
-//! Control  64 ping         u8 memory pressure, then the      i64 wall clock, u64 applied index, u64 1 if the sender
+//! Control  64 ping         u8 unused, then the               i64 wall clock, u64 applied index, u64 1 if the sender
 //!                         peer address; or –                was removed; per state check u64 index, u64 digest
 //! Control  65 read index   a leadership ack, or –            u64 index, i64 cluster time
 //! Control  66 progress     u64 index                         u64 index applied and fsynced, once it is no lower,
@@ -11,7 +11,7 @@
 //!                                                           published time, or 0; – if it knows no time
 //! Control  68 lease        a promise not to vote             a read index, u64 index to apply first, u64 duration
 //!                                                           of the lease in µs (0: none)
-//! Forward   – batch        a sealed batch                    1 byte: 0 accepted, 1 resend
+//! Forward   – batch        a sealed batch                    – if accepted; the byte 1: resend
 //! Admin    80 discover     JSON Discover                     JSON Discovered
 //! Admin    81 form         JSON Form                         JSON null, once durable
 //! Admin    82 join         JSON Join                         JSON Result<Joined, Refusal>
@@ -37,7 +37,6 @@ mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -82,15 +81,11 @@ pub(crate) const ALL_READS: u8 = USER_KIND_MIN + 29;
 pub(crate) const STANDING: u8 = USER_KIND_MIN + 30;
 pub(crate) const INTRODUCE: u8 = USER_KIND_MIN + 31;
 pub(crate) const SWITCHOVER: u8 = USER_KIND_MIN + 32;
-/// The responses to a forwarded batch. Only version 0.1.0 confirms acceptance; with later versions the origin just sees
-/// the batch applied.
-pub(crate) const BATCH_ACCEPTED: &[u8] = &[0];
+/// The response to a forwarded batch that the leader rejects. The origin learns of an accepted one by applying it.
 pub(crate) const BATCH_RESEND: &[u8] = &[1];
 
 /// A node that has not replied to a ping for this long counts as dead in membership decisions.
 pub(crate) const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
-/// The memory pressure in a ping at which an older node rejects commands that add data.
-const REJECTS_DATA: u8 = 2;
 
 /// A node that takes longer than this to apply what this node has applied does not count as a replica.
 const LAG_TIMEOUT: Duration = Duration::from_secs(4);
@@ -108,7 +103,7 @@ pub(crate) struct Pong {
     pub(crate) wall: Millis,
     /// The last entry that it applied.
     pub(crate) applied: u64,
-    /// `false` if the sender of the ping was removed. Up to version 0.3.0, also if it was never admitted.
+    /// `false` if the sender of the ping was removed.
     pub(crate) sender_is_member: bool,
     /// Its latest digests.
     pub(crate) checks: Vec<Check>,
@@ -273,8 +268,6 @@ pub(crate) struct Peers {
     /// This node's part in a restore, which formation exchanges with peers.
     pub(crate) restore: Arc<Mutex<RestoreStatus>>,
     created: Instant,
-    /// Whether this node is under memory pressure. Nodes before 0.4.0 read that from pings instead of the log.
-    pub(crate) is_under_pressure: Arc<AtomicBool>,
     /// The full disks that nodes report.
     pub(crate) disks: Arc<FullDisks>,
     /// This node's peer address, as advertised in pings.
@@ -295,7 +288,6 @@ impl Peers {
             introductions: Arc::default(),
             restore: Arc::default(),
             created: Instant::now(),
-            is_under_pressure: Arc::default(),
             disks: Arc::default(),
             own_address: own_address.to_owned(),
         }
@@ -391,10 +383,9 @@ impl Peers {
         self.last_pong.lock().get(&node).unwrap_or(&self.created).elapsed()
     }
 
-    /// Sends this node's memory pressure and address, and gets the peer's wall clock, applied index and digests.
+    /// Sends this node's address, and gets the peer's wall clock, applied index and digests.
     pub(crate) async fn ping(&self, node: NodeId, within: Duration) -> Result<Pong, CallError> {
-        let pressure = if self.is_under_pressure.load(Ordering::Relaxed) { REJECTS_DATA } else { 0 };
-        let body = [&[pressure], self.own_address.as_bytes()].concat().into();
+        let body = [&[0], self.own_address.as_bytes()].concat().into();
         let response = self.transport.call(node, Channel::Control, PING, body, within).await?;
         let pong = Pong::decode(&response).ok_or_else(malformed)?;
         self.last_pong.lock().insert(node, Instant::now());
@@ -437,8 +428,7 @@ impl Peers {
         decode_u64(&response).ok_or_else(malformed)
     }
 
-    /// Queries a node's cluster time, as the leader of `term`. `None` if it has none, fails to reply, or is too old to
-    /// know the RPC.
+    /// Queries a node's cluster time, as the leader of `term`. `None` if it has none, or fails to reply.
     pub(crate) async fn time(&self, node: NodeId, term: u64, within: Duration) -> Option<ClockReport> {
         let body = Bytes::copy_from_slice(&term.to_le_bytes());
         ClockReport::decode(&self.transport.call(node, Channel::Control, TIME, body, within).await.ok()?)

@@ -6,8 +6,7 @@
 //! node is slow to apply an index, a separate task waits for it, so that the next request can start.
 //!
 //! The response also carries the leader's cluster time, so that a read can check whether the log has yet to expire a
-//! key. Below feature level 3, that time itself decides expiry: a key seen as expired on one node is then expired on
-//! all.
+//! key.
 //!
 //! # Leases
 //!
@@ -36,7 +35,6 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_commands::State;
 use quorate_keyspace::Millis;
 use quorate_mutations::Mutation;
 use quorate_raft::{LeaderRejection, LeadershipAck, Lease, LeaseRead, NodeId, Raft};
@@ -48,7 +46,7 @@ use tokio_util::sync::CancellationToken;
 use crate::apply::shared::SharedState;
 use crate::clients::context::ServerContext;
 use crate::clients::outage::Caller;
-use crate::host::clock::{self, SharedClock};
+use crate::host::clock::SharedClock;
 use crate::replication::leader::Leader;
 use crate::replication::lease_reads::LeaseReads;
 use crate::replication::peers::Peers;
@@ -71,7 +69,7 @@ pub(crate) const BEHIND: &str =
 pub(crate) struct ReadIndex {
     /// The log index to apply before reading.
     pub(crate) index: u64,
-    /// The leader's cluster time. Below feature level 3: the earliest time at which to evaluate the read.
+    /// The leader's cluster time.
     pub(crate) time: Millis,
 }
 
@@ -335,12 +333,8 @@ impl ReadIndexSource {
         if !Mutation::ReadAhead.is_on() {
             self.shared.wait_applied(read_index.index).await;
         }
-        let mut least = read_index.time;
-        if self.shared.level() >= State::EXPIRY_BY_LOG {
-            self.leader.time.record_leader_reading(read_index.time, requested);
-            least = self.shared.clock();
-        }
-        if Mutation::EarlyExpiry.is_on() { clock::plus_grant(least) } else { least }
+        self.leader.time.record_leader_reading(read_index.time, requested);
+        Millis(self.shared.clock().0 + if Mutation::EarlyExpiry.is_on() { 450 } else { 0 })
     }
 
     /// Requests a read index that no client waits for. The leader recognises it by the missing leadership ack.
@@ -354,7 +348,6 @@ impl ReadIndexSource {
 
     /// Requests a read index from the leader, and a lease if wanted and available.
     pub(crate) async fn request(&self, wants_lease: bool) -> Option<ReadIndex> {
-        let wants_lease = wants_lease && self.shared.level() >= State::LEASES;
         let leadership = *self.raft.leadership().borrow();
         let (requested, wall) = (Instant::now(), self.wall.wall());
         let (read_index, lease) = if leadership.leader_is_me {
@@ -397,7 +390,8 @@ impl ReadIndexSource {
         // completes the quorum, one may have, but only to reads that are concurrent with this one.
         let time = self
             .leader
-            .read_index_time(term, &self.shared)
+            .time
+            .read_index_time(term, self.shared.clock())
             .ok_or(LeaderRejection::Retry("the leader has not initialized cluster time yet"))?;
         let (index, lease) = if wants_lease {
             self.raft.lease(requester).await?

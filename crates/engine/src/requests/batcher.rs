@@ -83,7 +83,7 @@ pub(crate) trait LeaderLink: Send {
     /// Sends a sealed batch, in order. Returns `false` if the link is closed; the forwarder then opens another.
     fn send(&mut self, data: BytesMut) -> bool;
 
-    /// Returns the cluster time, if the cluster supports deadlines.
+    /// Returns the cluster time, for deadlines. A link that cannot delay a batch needs none.
     fn time(&self) -> Option<Millis> {
         None
     }

@@ -12,15 +12,15 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
+use quorate_commands::Args;
 use quorate_commands::declared::{Configuration, Declaration, FileKind, Words};
-use quorate_commands::{Args, State};
 use quorate_keyspace::DbIndex;
 use quorate_raft::AlignedTicker;
 use quorate_resp::{Protocol, Request, Value};
 use quorate_service::Blocking;
 use tokio::time::Instant;
 
-use crate::metrics::{MissingReport, Reports};
+use crate::metrics::Reports;
 use crate::requests::group::{Failure, Queued, Slot, Style, Transaction};
 
 /// The report section with a node's [`Fingerprints`].
@@ -121,8 +121,6 @@ impl DeclaredFiles {
 pub(crate) trait Target: Send + Sync {
     /// Whether the node's state is recent enough to compare.
     fn is_caught_up(&self) -> bool;
-    /// Returns the cluster's feature level.
-    fn level(&self) -> u32;
     fn voters(&self) -> BTreeSet<u64>;
     /// Returns the applied users and settings.
     fn configuration(&self) -> impl Future<Output = Configuration> + Send;
@@ -227,8 +225,7 @@ impl<T: Target> Reconciler<T> {
             return false;
         }
         let reports = self.cluster.fingerprints(REPORT_TIMEOUT).await;
-        let has_older_nodes = self.cluster.level() < State::DECLARED_REPORTS;
-        let tally = Tally::of(&reports, &self.cluster.voters(), file, has_older_nodes);
+        let tally = Tally::of(&reports, &self.cluster.voters(), file);
         if !tally.is_majority() {
             if self.pending(file).warn_at.take_if(|at| *at <= now).is_some() {
                 tracing::warn!(
@@ -287,12 +284,7 @@ struct Tally {
 }
 
 impl Tally {
-    fn of(
-        reports: &Reports<Fingerprints>,
-        voters: &BTreeSet<u64>,
-        file: &Declaration,
-        has_older_nodes: bool,
-    ) -> Tally {
+    fn of(reports: &Reports<Fingerprints>, voters: &BTreeSet<u64>, file: &Declaration) -> Tally {
         let mut tally = Tally::default();
         for voter in voters {
             let theirs = match reports.get(voter) {
@@ -301,7 +293,6 @@ impl Tally {
                     None => continue,
                     fingerprint => fingerprint,
                 },
-                Some(Err(MissingReport::Unsupported(_))) if has_older_nodes => continue,
                 Some(Err(_)) | None => None,
             };
             tally.eligible += 1;
@@ -349,6 +340,7 @@ fn check_replies(replies: &[u8]) -> Result<(), NotApplied> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::MissingReport;
 
     #[test]
     fn a_file_version_needs_a_majority_of_the_voters_that_may_have_the_file() {
@@ -365,21 +357,20 @@ mod tests {
             }
         };
         // Per node: the same content, another, no file, no such report, or no reply. The first three vote.
-        for (nodes, has_older_nodes, expected) in [
-            ("==x", false, true),
-            ("==?", false, true),
-            ("=xx", false, false),
-            ("=x?", false, false),
-            ("=??", false, false),
-            ("=--", false, true),
-            ("=x-", false, false),
-            ("=oo", true, true),
-            ("=oo", false, false),
-            ("=xx==", false, false),
-            ("---=", false, false),
+        for (nodes, expected) in [
+            ("==x", true),
+            ("==?", true),
+            ("=xx", false),
+            ("=x?", false),
+            ("=??", false),
+            ("=--", true),
+            ("=x-", false),
+            ("=oo", false),
+            ("=xx==", false),
+            ("---=", false),
         ] {
             let reports: Reports<Fingerprints> = (1..).zip(nodes.chars().map(report)).collect();
-            let tally = Tally::of(&reports, &[1, 2, 3].into(), &file, has_older_nodes);
+            let tally = Tally::of(&reports, &[1, 2, 3].into(), &file);
             assert_eq!(tally.is_majority(), expected, "{nodes}: {tally:?}");
         }
     }

@@ -10,8 +10,6 @@ use super::backend::{Admission, Backend};
 use super::unavailable::{Rejection, runs_while_loading};
 use crate::clients::outage::Outage;
 
-const MEMORY_PRESSURE: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: see INFO memory for what \
-     uses it, then give the voters more memory, or run quorate backup and delete data";
 const NOT_IN_MULTI: &str = "ERR Command not allowed inside a transaction";
 
 impl<B: Backend> Session<B> {
@@ -60,13 +58,8 @@ impl<B: Backend> Session<B> {
             Admission::Loading | Admission::Removed => {
                 Err(unavailable(admission.refusal().unwrap_or_default()))
             }
-            Admission::OutOfMemory if self.needs_memory(command, false) => Err(Error::OutOfMemory.into()),
-            Admission::MemoryPressure { runs_scripts }
-                if self.needs_memory(command, true) || !runs_scripts && self.runs_script(command) =>
-            {
-                Err(Error::text(MEMORY_PRESSURE).into())
-            }
-            Admission::OutOfMemory | Admission::MemoryPressure { .. } => Ok(command),
+            Admission::OutOfMemory if self.needs_memory(command) => Err(Error::OutOfMemory.into()),
+            Admission::OutOfMemory => Ok(command),
         }
     }
 
@@ -112,21 +105,13 @@ impl<B: Backend> Session<B> {
     }
 
     /// Whether a command is refused while the memory limit is reached. Since Redis 7.4, `maxmemory` allows transactions that
-    /// add no data. The queue itself counts only when the hosts are short of memory.
-    fn needs_memory(&self, command: &Command, counts_queue: bool) -> bool {
+    /// add no data.
+    fn needs_memory(&self, command: &Command) -> bool {
         match command.in_multi {
             InMulti::Executes => self.multi.has(|queued| queued.flags.has(Flag::DenyOom)),
             InMulti::Discards => false,
-            InMulti::Queued | InMulti::Runs => {
-                command.flags.has(Flag::DenyOom) || counts_queue && self.multi.is_open()
-            }
+            InMulti::Queued | InMulti::Runs => command.flags.has(Flag::DenyOom),
         }
-    }
-
-    /// Whether a command runs a script that may write.
-    fn runs_script(&self, command: &Command) -> bool {
-        let may_write = |command: &Command| command.runs_script && command.is_write();
-        may_write(command) || is_exec(command) && self.multi.has(may_write)
     }
 }
 

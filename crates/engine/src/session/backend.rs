@@ -64,8 +64,6 @@ pub trait Backend: Send + Sync + 'static {
     /// Waits until reads on this node are as consistent as `mode` requires (by read index or lease). Returns the
     /// earliest time to read at.
     ///
-    /// Expiry uses the later of that time and the state's clock. They differ only in a cluster with 0.1.0 nodes.
-    ///
     /// Fails only with [`Failure::Refused`], since a read has no effect that could be unknown.
     fn confirm_read(
         &self,
@@ -280,11 +278,6 @@ pub enum Admission {
     Removed,
     /// It rejects commands that add data: `-OOM`.
     OutOfMemory,
-    /// The cluster's hosts are under memory pressure: it rejects commands that add data, and finally scripts too.
-    MemoryPressure {
-        /// Whether scripts still run.
-        runs_scripts: bool,
-    },
     /// It is draining for a graceful shutdown, and refuses new connections.
     Draining,
 }
@@ -298,7 +291,7 @@ impl Admission {
     /// Returns whether service discovery should offer this node. A node that only rejects new data still qualifies.
     pub fn is_serving(self) -> bool {
         match self {
-            Admission::Open | Admission::OutOfMemory | Admission::MemoryPressure { .. } => true,
+            Admission::Open | Admission::OutOfMemory => true,
             Admission::Loading | Admission::NoLeader | Admission::Removed | Admission::Draining => false,
         }
     }
@@ -312,10 +305,7 @@ impl Admission {
                  not executed",
             ),
             Admission::Removed => Some(super::REMOVED),
-            Admission::Open
-            | Admission::OutOfMemory
-            | Admission::MemoryPressure { .. }
-            | Admission::Draining => None,
+            Admission::Open | Admission::OutOfMemory | Admission::Draining => None,
         }
     }
 }

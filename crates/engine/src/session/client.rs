@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use quorate_commands::{Args, Error, State};
+use quorate_commands::{Args, Error};
 
 use super::backend::{Backend, ReadMode};
 use super::context::ServerContext;
@@ -144,10 +144,6 @@ impl<B: Backend> Session<B> {
     pub(super) async fn client_kill(&mut self, args: Args<'_>) -> Result<Flow, Error> {
         let old_form = args.len() == 3;
         let filter = kill_filter(args)?;
-        // An older node would keep all its clients, and the reply would not show it.
-        if filter.age_seconds_min.is_some() && self.backend.context().feature_level() < State::REDIS_7_4 {
-            return Err(Error::TooNew("client|kill … MAXAGE".into()));
-        }
         if let Some(user) = filter.user.filter(|user| self.tunables.users.get(user).is_none()) {
             let user = String::from_utf8_lossy(user);
             return Err(Error::text(format!("ERR No such user '{user}'")));

@@ -249,7 +249,7 @@ impl<B: Backend> Session<B> {
     fn write_hello_reply(&mut self) {
         let facts = self.backend.facts();
         let role = if self.shown_master(&facts).is_some() { "replica" } else { "master" };
-        let (version, mode) = (self.redis_version(), self.backend.context().redis_mode());
+        let (version, mode) = (quorate_commands::REDIS_VERSION, self.backend.context().redis_mode());
         let id = signed(self.client.id);
         hello::write_reply(&mut self.output.reply, version, id, &[("mode", mode), ("role", role)]);
     }

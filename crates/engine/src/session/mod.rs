@@ -111,7 +111,6 @@ pub use crate::clients::stats::{CommandStats, HISTOGRAM_BUCKETS, Rate, Stats, St
 use crate::clients::{acl_log, call_stats, context, latency, pause, registry, stats};
 use crate::host::process;
 use crate::requests::group::Style;
-use quorate_machine::level::LEVEL;
 
 /// The version of Redis whose behaviour clients may rely on in every cluster. A cluster whose nodes all support a later
 /// version reports that one.
@@ -325,16 +324,6 @@ impl<B: Backend> Session<B> {
             + self.pending.capacity_bytes()
             + self.submitted.capacity_bytes()
             + waiting
-    }
-
-    /// The version of Redis to report. A starting node does not know the cluster's level yet, and reports its own:
-    /// libraries keep the first version that they see, and some silently skip features if it is too low.
-    fn redis_version(&self) -> &'static str {
-        quorate_commands::redis_version(if self.login.awaits_startup() {
-            LEVEL
-        } else {
-            self.backend.context().feature_level()
-        })
     }
 
     fn style(&self, silent: bool) -> Style {

@@ -132,12 +132,6 @@ pub fn requested_check() -> BytesMut {
     data
 }
 
-/// Returns the new level, if the entry raises the feature level.
-pub fn raises_to(data: &[u8]) -> Option<u32> {
-    let level = data.get(4..8).filter(|_| data[1] == KIND_LEVEL)?;
-    Some(u32::from_le_bytes(level.try_into().ok()?))
-}
-
 /// Adds a deadline to a sealed batch. Needs [`quorate_commands::State::WRITE_DEADLINES`].
 pub fn set_deadline(data: &mut BytesMut, deadline: Millis) {
     assert!(data.get(1) == Some(&KIND_BATCH), "only a batch has a deadline");

@@ -13,7 +13,6 @@
 //!   vote for a leader that is already elected skips the embargo, because it elects no one.
 //! - **Clock drift.** A lease lasts at most 7/8 of the embargo, counted from before the holder's request, and so from
 //!   before any of those promises. It expires first if clock rates differ by at most one eighth.
-//! - **Older versions** make no promises, so a node requests leases only from feature level 3 on.
 //! - **Restart.** Promises are not persisted. A node that starts with a vote assumes that it has just made one.
 //! - **Leadership transfers and fast elections** skip election timeouts, but not the embargo. It is enforced where a
 //!   vote is saved, and that includes a candidate's vote for itself.

@@ -35,7 +35,7 @@ impl Transport {
         let Ok(link) = Link::calls(&self.inner, target).await else { return Path::Unreachable };
         let body = vec![Bytes::from_static(&[0; PROBE_BYTES])];
         match link.call(message::ECHO, body, self.idle_timeout()).await {
-            // Version 0.2.0 replies with an error, after it has received the message.
+            // A node whose Raft is not running replies with an error, after it has received the message.
             Ok(_) | Err(CallError::Remote(_)) => Path::Clear,
             Err(_) => Path::DropsLargePackets,
         }

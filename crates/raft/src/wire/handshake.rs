@@ -22,7 +22,7 @@
 //!
 //! During a rotation, nodes have two secrets. The mark identifies the one that the connecting side prefers: the first two
 //! bytes of the HMAC over `"mark"` and its nonce. The accepting side takes that one if it knows it, and its first one
-//! otherwise; version 0.1.0 neither sends nor reads a mark.
+//! otherwise.
 
 use std::io;
 

@@ -141,7 +141,7 @@ fn log_id_of(body: &mut Bytes) -> Result<Option<OLogId>> {
     Ok(present.then(|| types::o_log_id(id)))
 }
 
-/// What Quorate adds to AppendEntries. Older versions ignore it, and send the default.
+/// What Quorate adds to AppendEntries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AppendOptions {
     /// Flag 1: send a receipt, and respond only to the last of the messages that one fsync completes. In a heartbeat:

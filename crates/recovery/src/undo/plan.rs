@@ -257,9 +257,8 @@ impl Plan {
     /// Returns the value that the setting `undo-until` needs before the next batch is built, if it needs one.
     #[must_use]
     pub fn guard_to_set(&self, data: Data<'_>) -> Option<i64> {
-        let State { settings, clock, feature_level, .. } = data.0;
-        let is_needed = !self.overwrites() && *feature_level >= State::UNDO_GUARD;
-        (is_needed && settings.undo_until().since(*clock) < GUARD_MS / 2)
+        let State { settings, clock, .. } = data.0;
+        (!self.overwrites() && settings.undo_until().since(*clock) < GUARD_MS / 2)
             .then(|| clock.0.saturating_add(GUARD_MS))
     }
 

@@ -387,7 +387,7 @@ impl Client {
         }
         self.set_protocol(protocol);
         reply.set_protocol(protocol);
-        let version = self.shared.view().redis_version;
+        let version = quorate_commands::REDIS_VERSION;
         hello::write_reply(reply, version, self.peer.reply_id(), &[("mode", "sentinel")]);
         Ok(())
     }

@@ -23,7 +23,7 @@ fn server(shared: &Shared, view: &View) -> String {
     let uptime = shared.started.elapsed().as_secs();
     let own = view.member(view.me).and_then(|member| member.sentinel.as_ref());
     let lines = [
-        format!("redis_version:{}", view.redis_version),
+        format!("redis_version:{}", quorate_commands::REDIS_VERSION),
         "redis_mode:sentinel".to_owned(),
         "server_name:redis".to_owned(),
         format!("quorate_version:{}", env!("CARGO_PKG_VERSION")),

@@ -179,10 +179,7 @@ impl<B: Backend> Sentinel<B> {
     fn refresh(&self) {
         self.backend.refresh_context();
         let (facts, old) = (self.backend.facts(), self.shared.view());
-        let mut new =
-            View::of(&facts, self.backend.admission(), self.backend.is_out(), self.roles, old.master);
-        let feature_level = self.backend.try_with_state(|state| state.feature_level);
-        new.redis_version = feature_level.map_or(old.redis_version, quorate_commands::redis_version);
+        let new = View::of(&facts, self.backend.admission(), self.backend.is_out(), self.roles, old.master);
         if new == *old {
             return;
         }

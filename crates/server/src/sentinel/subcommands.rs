@@ -360,7 +360,7 @@ fn info_cache(shared: &Shared, view: &View, args: Args<'_>, reply: &mut Reply) {
             let role = if Some(node.id) == view.master { "master" } else { "slave" };
             let text = format!(
                 "# Server\r\nredis_version:{}\r\nrun_id:{}\r\ntcp_port:{}\r\n\r\n# Replication\r\nrole:{role}\r\n",
-                view.redis_version,
+                quorate_commands::REDIS_VERSION,
                 view.run_id(node.id),
                 node.address.port
             );

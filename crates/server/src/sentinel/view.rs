@@ -49,8 +49,6 @@ pub(crate) struct View {
     pub(super) master: Option<u64>,
     /// Whether the master counts as down: this node is out, and knows of no master that serves.
     pub(crate) is_down: bool,
-    /// The version that the Sentinel port reports; the port sets it from the cluster's feature level.
-    pub(super) redis_version: &'static str,
 }
 
 impl View {
@@ -85,7 +83,6 @@ impl View {
             is_down: is_out && master.filter(accepts_clients).is_none(),
             members,
             master,
-            redis_version: quorate_commands::REDIS_VERSION,
         }
     }
 
@@ -190,7 +187,7 @@ pub(crate) mod tests {
             (&facts, Admission::Open, Roles::Any, None, Some(2)),
             (&leaderless, Admission::Open, Roles::Any, None, Some(2)),
             (&facts, Admission::OutOfMemory, Roles::Any, None, Some(2)),
-            (&facts, Admission::MemoryPressure { runs_scripts: false }, Roles::Any, None, Some(2)),
+            (&facts, Admission::OutOfMemory, Roles::Any, None, Some(2)),
             (&facts, Admission::Draining, Roles::Any, Some(2), Some(1)),
             (&leaderless, Admission::Loading, Roles::Any, Some(2), Some(1)),
             (&facts, Admission::Open, Roles::Leader, None, Some(1)),

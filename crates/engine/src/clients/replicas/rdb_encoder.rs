@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_commands::rdb::{self, Chunks, FieldExpiries};
-use quorate_commands::{Scripts, State, redis_version};
+use quorate_commands::{REDIS_VERSION, Scripts, State};
 use quorate_keyspace::{DbIndex, Drain, DrainOrder, Millis, Snapshot};
 
 /// A chunk is returned once it reaches this size.
@@ -19,17 +19,11 @@ pub(crate) struct RdbSource {
     pub(crate) keyspace: Snapshot,
     pub(crate) scripts: Scripts,
     pub(crate) now: Millis,
-    redis_version: &'static str,
 }
 
 impl RdbSource {
     pub(crate) fn of(state: &State) -> RdbSource {
-        RdbSource {
-            keyspace: state.keyspace.capture(),
-            scripts: state.scripts.clone(),
-            now: state.clock,
-            redis_version: redis_version(state.feature_level),
-        }
+        RdbSource { keyspace: state.keyspace.capture(), scripts: state.scripts.clone(), now: state.clock }
     }
 }
 
@@ -132,7 +126,7 @@ fn head(source: &RdbSource, parts: RdbParts, expiries: FieldExpiries) -> Vec<u8>
     } else {
         rdb::file::header(&mut out);
     }
-    rdb::file::aux("redis-ver", source.redis_version, &mut out);
+    rdb::file::aux("redis-ver", REDIS_VERSION, &mut out);
     rdb::file::aux("redis-bits", "64", &mut out);
     rdb::file::aux("quorate-clock", &source.now.0.to_string(), &mut out);
     if parts.functions {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_commands::State;
 use quorate_raft::LogId;
 
 use super::{CALL_TIMEOUT, Cluster, TIMESTAMP_TIMEOUT, done, failed, list};
@@ -30,7 +29,7 @@ impl Cluster {
     /// Gives an idle log a new timestamp, if there is a leader. `LASTSAVE` and backups report the last one as their time.
     pub(crate) async fn refresh_old_timestamp(&self) {
         let age = self.leader.time.now().map_or(0, |now| now.since(self.shared.clock()));
-        if age > AGE_MAX.as_millis() as i64 && self.shared.level() >= State::EXPIRY_BY_LOG {
+        if age > AGE_MAX.as_millis() as i64 {
             // After the timeout, the old timestamp has to do.
             let _ =
                 tokio::time::timeout(TIMESTAMP_TIMEOUT, internal_requests::refresh_timestamp(&self.batcher))

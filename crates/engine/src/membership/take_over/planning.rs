@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_commands::State;
+use quorate_machine::level;
 use quorate_mutations::Mutation;
 
 use super::{
@@ -203,7 +203,7 @@ impl Survey {
         if let Err(why) = &self.archive {
             warnings.push(format!("the archive is left out, and may have later writes: {why}"));
         }
-        if survivors.values().any(|survivor| (1..State::TAKE_OVER).contains(&survivor.level)) {
+        if survivors.values().any(|survivor| (1..level::MIN).contains(&survivor.level)) {
             let older =
                 "a lost node may run a version before 0.7.0, which cannot be fenced; keep the lost hosts off";
             warnings.push(older.to_owned());

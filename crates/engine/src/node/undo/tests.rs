@@ -118,17 +118,12 @@ fn a_flush_is_undone_except_for_the_keys_written_since() {
 #[test]
 fn a_write_that_overtakes_a_restore_wins() {
     let racing = ["SET a new", "SET b new", "DEL b", "DEL c", "GETDEL d"];
-    // Below level 5, deleting a missing key leaves no trace in the state.
-    for (level, contents, written, raced) in
-        [(LEVEL, "a=new e=old", "a b c d", ""), (4, "a=new c=old d=old e=old", "a b", "c d")]
-    {
-        let mut cluster = Cluster::new(level, &["MSET a old b old c old d old e old", "FLUSHALL"]);
-        cluster.plan_request(1, 1);
-        cluster.start(false);
-        cluster.restore(100, &racing);
-        assert_eq!(cluster.contents(), contents, "level {level}");
-        assert_eq!([Fate::Written, Fate::Raced].map(|fate| cluster.with_fate(fate)), [written, raced]);
-    }
+    let mut cluster = Cluster::new(LEVEL, &["MSET a old b old c old d old e old", "FLUSHALL"]);
+    cluster.plan_request(1, 1);
+    cluster.start(false);
+    cluster.restore(100, &racing);
+    assert_eq!(cluster.contents(), "a=new e=old");
+    assert_eq!([Fate::Written, Fate::Raced].map(|fate| cluster.with_fate(fate)), ["a b c d", ""]);
 }
 
 #[test]

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_commands::State;
 use quorate_raft::{NodeId, Raft};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -79,8 +78,7 @@ pub(super) async fn report_absent_nodes(
                 continue;
             }
             let reports = |replicated: &Replicated| {
-                let has_memory =
-                    replicated.level >= State::MEMORY_BUDGET && replicated.memory.report_of(node).is_some();
+                let has_memory = replicated.memory.report_of(node).is_some();
                 let subscriptions = replicated.state.subscriptions.has(node.0);
                 [
                     subscriptions.then(|| internal::forget_subscriptions(node)),

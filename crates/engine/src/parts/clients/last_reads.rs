@@ -19,13 +19,12 @@ use futures_util::future::join_all;
 use quorate_commands::State;
 use quorate_keyspace::{DbIndex, Millis, Version};
 use quorate_machine::log::batch::POSITION_BITS;
-use quorate_raft::{CallError, Channel, NodeId};
+use quorate_raft::{Channel, NodeId};
 use quorate_resp::{Decoder, Limits, encode_request, parse_i64};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{Clients, access_reports};
 use crate::replication::peers::{ALL_READS, LAST_READS, LOG_READS};
-use crate::requests::batcher::Batcher;
 
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 const LOG_TIMEOUT: Duration = Duration::from_secs(10);
@@ -86,7 +85,7 @@ impl Clients {
                 let _ = timeout_at(deadline, logged).await;
             }
             this.copy_last_reads(&keys).await;
-            if let Some(batcher) = this.logging_batcher().filter(|_| logs_keys) {
+            if let Some(batcher) = this.batcher.get().filter(|_| logs_keys) {
                 let forgotten = *this.context.key_accesses.forgotten.lock();
                 let logged =
                     access_reports::report_reads_of(&keys, forgotten, this.time(), &this.shared, batcher);
@@ -167,14 +166,7 @@ impl Clients {
             return None;
         }
         let limit = if kind == ALL_READS { 2 * QUERY_TIMEOUT } else { QUERY_TIMEOUT };
-        match self.peers.transport().call(node, Channel::Admin, kind, body, limit).await {
-            Ok(response) => LastReads::decode(&response),
-            // An older version.
-            Err(CallError::Remote(_)) if self.shared.level() < State::UNIQUE_TIME => {
-                Some(LastReads::default())
-            }
-            Err(_) => None,
-        }
+        LastReads::decode(&self.peers.transport().call(node, Channel::Admin, kind, body, limit).await.ok()?)
     }
 
     /// Replies to another node's query, unless it is malformed. With `of_all`, it queries the other members too.
@@ -217,13 +209,9 @@ impl Clients {
 
     /// Logs this node's last reads, where they are later than the logged accesses.
     pub(crate) async fn log_reads(&self) {
-        if let Some(batcher) = self.logging_batcher() {
+        if let Some(batcher) = self.batcher.get() {
             access_reports::report_all_earlier_reads(self.time(), &self.shared, batcher).await;
         }
-    }
-
-    fn logging_batcher(&self) -> Option<&Arc<Batcher>> {
-        self.batcher.get().filter(|_| self.shared.level() >= State::EARLIER_READS)
     }
 }
 

@@ -37,7 +37,7 @@ impl Clients {
         join_all(replies).await.into_iter().flatten().flatten().sum()
     }
 
-    /// Returns the `CLIENT LIST` lines of the other nodes. Nodes that time out or run an older version are omitted.
+    /// Returns the `CLIENT LIST` lines of the other nodes. Nodes that time out are omitted.
     pub(crate) async fn remote_client_lines(&self, kind: Bytes) -> String {
         let lists = self.reachable_peers().into_iter().map(|node| self.peers.clients(node, kind.clone()));
         join_all(lists).await.into_iter().flatten().collect()

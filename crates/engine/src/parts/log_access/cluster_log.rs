@@ -4,7 +4,7 @@
 //! the node that receives it replies from its own files, or else relays it over the peer port. That makes downloads work
 //! through a load balancer, and lets a replay reach as far back as any node does.
 //!
-//! Called by: the admin API. A member that is down, or too old to know the request, counts as having nothing.
+//! Called by: the admin API. A member that is down counts as having nothing.
 
 mod entries;
 mod relayed_files;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use quorate_raft::{CallError, Channel, NodeId, Peer};
+use quorate_raft::{Channel, NodeId, Peer};
 use serde::{Deserialize, Serialize};
 
 pub use self::entries::{MalformedEntries, decode_entries, encode_entries};
@@ -240,10 +240,7 @@ async fn query_peer(peers: &Peers, peer: NodeId, query: &Query) -> Result<Bytes,
     let timeout = if may_read { READ_TIMEOUT } else { QUERY_TIMEOUT };
     let response = peers.transport().call(peer, Channel::Admin, LOG_QUERY, json(query), timeout).await;
     let response = response.map_err(|error| {
-        // An older version does not know the request.
-        let is_old = matches!(error, CallError::Remote(_));
-        let kind = if is_old { RefusalKind::NotFound } else { RefusalKind::Unavailable };
-        reject(kind, format!("cannot read from node {peer}: {error}"))
+        reject(RefusalKind::Unavailable, format!("cannot read from node {peer}: {error}"))
     })?;
     match response.split_first() {
         Some((&DATA, _)) => Ok(response.slice(1..)),

@@ -34,8 +34,7 @@ impl RemovalReports {
     /// Returns the reports that can be true. The argument is this node's own standing, and its applied index.
     ///
     /// Both sides refer to committed entries, and ids are never reused ([`crate::membership::rules`]), so a member that
-    /// is missing at a later index was removed for good. A peer of version 0.3.0 that has not yet applied this node's
-    /// addition also reports it as missing, but at an earlier index.
+    /// is missing at a later index was removed for good.
     fn later_than(&self, (standing, applied): (Standing, u64)) -> BTreeMap<u32, u64> {
         let mut reports = self.by_ping.lock().clone();
         reports.retain(|_, index| standing == Standing::Member && *index > applied);

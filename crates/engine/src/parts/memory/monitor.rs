@@ -129,7 +129,6 @@ impl Monitor {
         let budget = part.context.memory.budget();
         let (percent, max_bytes, limit) = (usage.percent(), usage.max, usage.limit);
         let is_full = lasting_bytes >= budget.pressure_bytes();
-        part.peers.is_under_pressure.store(is_full, Relaxed);
         if is_full && !std::mem::replace(&mut self.is_above_pressure, true) {
             tracing::warn!(
                 percent,

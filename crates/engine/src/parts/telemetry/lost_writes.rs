@@ -17,7 +17,7 @@ use tokio::sync::OnceCell;
 use super::{Tasks, Telemetry};
 use crate::membership::admin::NodeReport;
 
-/// The report section that carries a [`Witness`]. Older versions reject it.
+/// The report section that carries a [`Witness`].
 pub(super) const SECTION: &str = "lost-writes";
 /// How long a witness waits for a peer to take its notice.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::Telemetry;
 
-/// The report section that carries a notice. Its argument is the sender's ID. Older versions reject it.
+/// The report section that carries a notice. Its argument is the sender's ID.
 pub(super) const SECTION: &str = "shutdown";
 /// How long a shutdown waits for a peer to take the notice.
 const NOTICE_TIMEOUT: Duration = Duration::from_millis(250);

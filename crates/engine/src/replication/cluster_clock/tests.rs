@@ -63,7 +63,6 @@ struct Cluster {
     published: Millis,
     locks: VecDeque<Lock>,
     leaderless: Duration,
-    expiry_by_log: bool,
     /// The latest time that each node has shown.
     shown: [Millis; 3],
 }
@@ -85,7 +84,6 @@ impl Cluster {
             published: applied,
             locks: VecDeque::new(),
             leaderless: Duration::ZERO,
-            expiry_by_log: true,
             shown: [Millis(0); 3],
         };
         for by in wrong_by {
@@ -93,11 +91,6 @@ impl Cluster {
             cluster.hosts.push(host);
         }
         cluster
-    }
-
-    /// The same below feature level 3.
-    fn legacy(wrong_by: [i64; 3], applied: Millis) -> Cluster {
-        Cluster { expiry_by_log: false, ..Cluster::new(wrong_by, applied) }
     }
 
     fn host(&self, wrong_by: Arc<AtomicI64>) -> Host {
@@ -130,12 +123,7 @@ impl Cluster {
         let (began, last) = (Instant::now(), self.leader);
         self.leader = LeaderId { term: last.term + 1, node };
         let has_handed_over = self.up().contains(&last.node);
-        let found = Takeover {
-            applied: self.applied,
-            last,
-            is_transfer: has_handed_over,
-            expiry_by_log: self.expiry_by_log,
-        };
+        let found = Takeover { applied: self.applied, last, is_transfer: has_handed_over };
         let query = async |node: NodeId| {
             let host = self.of(node.0);
             if !host.is_up {
@@ -147,9 +135,8 @@ impl Cluster {
         self.of(node).time.take_over(self.leader, found, self.members.subscribe(), query).await;
         self.leaderless += began.elapsed();
         if last.node != 0 && last.node != node && self.of(last.node).is_up {
-            let late = self.of(last.node).time.read_time(last.term, || self.applied);
-            let decides = if self.expiry_by_log { Some(self.applied) } else { None };
-            assert!(late <= decides, "a former leader hands out no time, but for what timestamps have said");
+            let late = self.of(last.node).time.read_index_time(last.term, self.applied);
+            assert_eq!(late, None, "a former leader publishes no time");
         }
         self.set_lock();
     }
@@ -191,11 +178,11 @@ impl Cluster {
             self.set_lock();
         }
         let due = self.locks.front().map_or(Millis(i64::MAX), |lock| lock.until);
-        if self.expiry_by_log && self.of(self.leader.node).time.until(due).is_zero() {
+        if self.of(self.leader.node).time.until(due).is_zero() {
             self.tick();
         }
-        let read_time = self.of(self.leader.node).time.read_time(self.leader.term, || self.applied);
-        self.publish(read_time.expect("its first timestamp is applied"));
+        let time = self.of(self.leader.node).time.read_index_time(self.leader.term, self.applied);
+        assert!(time >= Some(self.applied), "its first timestamp is applied");
         for node in self.up() {
             if node != self.leader.node && self.timestamped == self.leader {
                 self.of(node).time.observe(self.applied);
@@ -244,12 +231,10 @@ fn any<T: Copy>(rng: &mut Rng, of: &[T]) -> T {
     of[rng.below(of.len() as u64) as usize]
 }
 
-async fn history(seed: u64, expiry_by_log: bool) {
+async fn history(seed: u64) {
     let rng = &mut Rng::from_u64(seed);
     let wrong = [0, 0, 0, 30, -700, 5_000, -5_000, DAY, -DAY, 30 * DAY, -3600 * 1000];
     let mut cluster = Cluster::new([0; 3].map(|_| any(rng, &wrong)), Millis(0));
-    cluster.expiry_by_log = expiry_by_log;
-    let election = if expiry_by_log { 5 } else { 750 };
     cluster.ping();
     cluster.led_by(1 + rng.below(3)).await;
     for count in 1..4_000 {
@@ -262,7 +247,7 @@ async fn history(seed: u64, expiry_by_log: bool) {
             // Some transfers follow each other at once.
             6..14 if cluster.of(node).is_up && cluster.leader.node != node => cluster.led_by(node).await,
             14..16 if cluster.up().len() == 3 => {
-                cluster.die(node, Duration::from_millis(election + rng.below(250))).await
+                cluster.die(node, Duration::from_millis(5 + rng.below(250))).await
             }
             16..18 if !cluster.of(node).is_up => cluster.start(node),
             _ => {}
@@ -273,9 +258,9 @@ async fn history(seed: u64, expiry_by_log: bool) {
 /// Over any history of clocks, transfers and deaths.
 #[tokio::test(start_paused = true)]
 async fn a_lock_of_a_second_lasts_a_second() {
-    for (seed, expiry_by_log) in (0..24).flat_map(|seed| [(seed, false), (seed, true)]) {
-        let panicked = tokio::spawn(history(seed, expiry_by_log)).await.is_err();
-        assert!(!panicked, "the history of seed {seed}, expiry by log: {expiry_by_log}");
+    for seed in 0..48 {
+        let panicked = tokio::spawn(history(seed)).await.is_err();
+        assert!(!panicked, "the history of seed {seed}");
     }
 }
 
@@ -296,23 +281,6 @@ async fn time_does_not_jump_at_a_leadership_transfer() {
     assert_eq!(cluster.leaderless, Duration::ZERO, "nothing was waited for");
 }
 
-/// A leader that cannot be queried, such as an older version, may have published a time up to the grant.
-#[tokio::test(start_paused = true)]
-async fn a_legacy_takeover_waits_out_the_grant() {
-    let mut cluster = Cluster::legacy([0; 3], Millis(0));
-    cluster.ping();
-    cluster.led_by(1).await;
-    cluster.run(Duration::from_secs(1)).await;
-    cluster.die(1, Duration::from_millis(5)).await;
-    let waited = cluster.leaderless;
-    assert!(
-        (Duration::from_millis(150)..Duration::from_millis(480)).contains(&waited),
-        "it waited for {waited:?}"
-    );
-    assert!(cluster.ahead().abs() < 30, "it is {} ms ahead", cluster.ahead());
-}
-
-/// From level 3 on, the log has every time that matters.
 #[tokio::test(start_paused = true)]
 async fn nobody_waits_for_a_dead_leader() {
     // A node that has not warmed up queries the others.
@@ -326,27 +294,6 @@ async fn nobody_waits_for_a_dead_leader() {
         assert_eq!(cluster.leaderless, election, "nothing else was waited for after {age:?}");
         assert!((-30..=1).contains(&cluster.ahead()), "it is {} ms ahead", cluster.ahead());
     }
-}
-
-/// The leader has published read times when the last node of an older version leaves.
-#[tokio::test(start_paused = true)]
-async fn read_times_stay_valid_when_the_level_is_raised() {
-    let mut cluster = Cluster::legacy([0; 3], Millis(0));
-    cluster.ping();
-    cluster.led_by(1).await;
-    for count in 1..=20 {
-        cluster.step(count).await;
-    }
-    assert!(cluster.published > cluster.applied, "read times were ahead of the timestamps");
-    cluster.of(1).time.end_legacy_reads();
-    cluster.expiry_by_log = true;
-    let time = cluster.of(1).time.read_time(1, || cluster.applied).expect("it leads");
-    assert_eq!(time, cluster.published);
-    cluster.tick();
-    let raised = cluster.applied;
-    cluster.die(1, Duration::from_millis(5)).await;
-    assert!(cluster.applied >= raised);
-    cluster.run(Duration::from_secs(2)).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -24,7 +24,6 @@ struct InfoSource<'a> {
     /// Only for the section on replication.
     master: Option<ShownMaster>,
     durability: crate::membership::admin::Durability,
-    redis_version: &'static str,
     data: DataSummary,
     now: Millis,
     loading: bool,
@@ -54,7 +53,8 @@ impl<B: Backend> Session<B> {
     pub(super) fn info(&mut self, args: Args<'_>) {
         let wanted = RequestedSections::of(args.from(1));
         if self.startup_rejection().is_some() {
-            let text = loading_info(&wanted, self.redis_version(), self.backend.context().redis_mode());
+            let text =
+                loading_info(&wanted, quorate_commands::REDIS_VERSION, self.backend.context().redis_mode());
             return self.output.reply.verbatim("txt", text.as_bytes());
         }
         let context = self.backend.context();
@@ -70,7 +70,6 @@ impl<B: Backend> Session<B> {
             master: wanted.has("replication", true).then(|| self.report_master(&node)).flatten(),
             node,
             durability: self.backend.durability(),
-            redis_version: self.redis_version(),
             data: self.backend.data_summary(),
             now: self.backend.time(),
             loading: self.backend.admission() == super::Admission::Loading,

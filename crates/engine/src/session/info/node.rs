@@ -12,7 +12,7 @@ const HZ: u32 = 10;
 pub(super) fn server(facts: &InfoSource<'_>, text: &mut String) {
     let now = unix_time();
     let uptime = facts.node.uptime.as_secs();
-    line(text, "redis_version", facts.redis_version);
+    line(text, "redis_version", quorate_commands::REDIS_VERSION);
     line(text, "redis_git_sha1", "00000000");
     line(text, "redis_git_dirty", 0);
     line(text, "redis_build_id", 0);

@@ -144,8 +144,6 @@ async fn a_full_memory_lets_a_transaction_end() {
     let refused = format!("+OK|-{oom}|");
     check(&mut conn, &[("MULTI\nSET k 1", &refused), ("DISCARD", "+OK|"), ("GET k", "$-1|")]).await;
     check(&mut conn, &[("MULTI\nGET k\nDEL k\nEXEC", "+OK|+QUEUED|+QUEUED|*2|$-1|:0|")]).await;
-    node.set_admission(Admission::MemoryPressure { runs_scripts: true });
-    assert!(conn.run("MULTI\nGET k\nDISCARD").await.starts_with("+OK|-OOM "), "the queue needs memory");
     node.set_admission(Admission::Open);
     conn.run("MULTI\nDEL k").await;
     node.set_admission(Admission::OutOfMemory);
