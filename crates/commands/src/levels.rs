@@ -162,4 +162,9 @@ levels! {
         /// No eviction policy removes the hash of the library's [locks](embedding.md#run-work-on-one-instance).
         KEPT_LOCKS;
     }
+    10 {
+        /// A snapshot stores the functions that each library has registered, so loading it runs no Lua. Its settings have
+        /// version 7.
+        STORED_FUNCTIONS;
+    }
 }

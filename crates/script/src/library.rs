@@ -14,7 +14,7 @@ pub struct Library {
     pub code: Vec<u8>,
     /// Its functions, by name.
     pub functions: Vec<Function>,
-    /// The runtime that loaded it. The other one might register other functions, so a snapshot records it.
+    /// The runtime that loaded it. Another might register other functions, so snapshots without their names need it.
     pub runtime: Runtime,
 }
 

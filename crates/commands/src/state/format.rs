@@ -1,4 +1,4 @@
-//! The snapshot format of the state, versions 1 to 6: this crate's blocks, then the keyspace's.
+//! The snapshot format of the state, versions 1 to 7: this crate's blocks, then the keyspace's.
 //!
 //! Numbers are little-endian. Storage frames and checksums each block, and keeps their order.
 //!
@@ -9,8 +9,9 @@
 //! settings := 0x42 ( name_bytes:u8 name value_bytes:u16 value )*
 //! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script; 2 to 5: a library loaded by runtime V1 to V4
 //!                                                   (3 to 5 from the version of that number); 6: a script in the cache
-//!                                                   of EVAL (from version 5). Code may span blocks; `last` marks the
-//!                                                   final one. Scripts are in load order.
+//!                                                   of EVAL (from version 5); 7: the registration of the next library
+//!                                                   (from version 7), see format/registration.rs. Each may span
+//!                                                   blocks; `last` marks the final one. Scripts are in load order.
 //! waiters  := 0x44 bytes                            concatenated: the blocked requests, see blocking/waiters.rs
 //! subscriptions := 0x45 ( kind:u8 node:u64 count:u32 name_bytes:u16 name )*
 //!                                                   kind 0: a channel, 1: a pattern, 2: a shard channel
@@ -22,11 +23,15 @@
 //! keyspace := the blocks of quorate-keyspace, whose first bytes differ from ours
 //! ```
 //!
-//! The lowest sufficient version is written. Settings at their defaults are omitted, and values are the text that
+//! Below [`State::STORED_FUNCTIONS`], the lowest sufficient version is written: a state's digest covers these blocks, and
+//! must equal those in old archives. Settings at their defaults are omitted, and values are the text that
 //! `CONFIG SET` accepts. An unknown setting is an error, because a node needs it to apply the log.
 //!
 //! No input makes the decoder panic or allocate more memory than the input's size.
 
+mod registration;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_keyspace::{Decoder, DrainOrder, Encoder, Keyspace, Millis};
@@ -43,7 +48,7 @@ use crate::{Settings, Users};
 
 const MAGIC: &[u8; 4] = b"QSTA";
 /// The highest snapshot version that this binary writes.
-pub const VERSION: u16 = 6;
+pub const VERSION: u16 = 7;
 /// The first version with the microseconds of `TIME`.
 const VERSION_WITH_TIME: u16 = 6;
 /// The first version with a separate cache for `EVAL`.
@@ -65,6 +70,7 @@ const LIBRARY_V2: u8 = 3;
 const LIBRARY_V3: u8 = 4;
 const LIBRARY_V4: u8 = 5;
 const EVALUATED_SCRIPT: u8 = 6;
+const REGISTRATION: u8 = 7;
 /// A block of settings is closed once it is this long; with one more record it stays below 64 KiB.
 const BLOCK_BYTES_FULL: usize = 48 * 1024;
 
@@ -154,6 +160,7 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     let mut head = vec![HEADER];
     head.extend_from_slice(MAGIC);
     let version = match snapshot.scripts.libraries().map(|library| library_kind(library.runtime)).max() {
+        _ if snapshot.feature_level >= State::STORED_FUNCTIONS => VERSION,
         _ if snapshot.time_micros != 0 => VERSION_WITH_TIME,
         _ if snapshot.scripts.codes(CacheKind::Evaluated).next().is_some() => VERSION_WITH_EVAL_CACHE,
         // Each of these kinds came with the version of its number.
@@ -187,6 +194,9 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
         snapshot.scripts.codes(cache).for_each(|code| push_code(&mut blocks, kind, code));
     }
     for library in snapshot.scripts.libraries() {
+        if version == VERSION {
+            push_code(&mut blocks, REGISTRATION, &registration::encode(library));
+        }
         push_code(&mut blocks, library_kind(library.runtime), &library.code);
     }
     for part in waiters::encode(&snapshot.waiters).chunks(BLOCK_BYTES_FULL) {
@@ -280,6 +290,8 @@ pub struct StateDecoder {
     subscriptions: Subscriptions,
     /// The code of a script whose last block is still to come.
     code: Vec<u8>,
+    /// That of the next library.
+    registration: Option<Vec<u8>>,
     waiters: Vec<u8>,
     deliveries: Vec<u8>,
     keyspace: Decoder,
@@ -319,7 +331,7 @@ impl StateDecoder {
     /// Blocks are missing, or data that spans blocks is corrupt.
     pub fn finish(self) -> Result<State, DecodeError> {
         let clock = self.clock.ok_or(DecodeError::NoSnapshot)?;
-        if !self.code.is_empty() {
+        if !self.code.is_empty() || self.registration.is_some() {
             return Err(DecodeError::Truncated);
         }
         let mut keyspace: Keyspace = self.keyspace.finish()?;
@@ -376,7 +388,7 @@ impl StateDecoder {
 
     fn read_code(&mut self, part: &[u8]) -> Result<(), DecodeError> {
         let [kind, last, bytes @ ..] = part else { return Err(DecodeError::Truncated) };
-        if self.code.len() + bytes.len() > SCRIPT_BYTES_MAX {
+        if *kind != REGISTRATION && self.code.len() + bytes.len() > SCRIPT_BYTES_MAX {
             return Err(DecodeError::Script(format!("the script is longer than {SCRIPT_BYTES_MAX} bytes")));
         }
         self.code.extend_from_slice(bytes);
@@ -394,6 +406,7 @@ impl StateDecoder {
                     self.scripts.cache(cache, &sha, Arc::new(Script { code: code.into(), flags }));
                 }
             }
+            REGISTRATION => self.registration = Some(code),
             LIBRARY_V1..=LIBRARY_V4 => {
                 let runtime = match *kind {
                     LIBRARY_V1 => Runtime::V1,
@@ -401,12 +414,19 @@ impl StateDecoder {
                     LIBRARY_V3 => runtime(State::SCRIPT_RUNTIME_V3),
                     _ => runtime(State::SCRIPT_RUNTIME_V4),
                 };
-                let library = quorate_script::load_library(runtime, &code)
-                    .map_err(|error| DecodeError::Script(error.to_string()))?;
-                let taken = library
-                    .functions
-                    .iter()
-                    .any(|function| self.scripts.function(function.name.as_bytes()).is_some());
+                let library = match self.registration.take() {
+                    Some(bytes) => registration::decode(&bytes, code, runtime).ok_or_else(|| {
+                        DecodeError::Script("the list of a library's functions is corrupt".into())
+                    })?,
+                    // Before version 7, only a run of the library shows what it registers.
+                    None => quorate_script::load_library(runtime, &code)
+                        .map_err(|error| DecodeError::Script(error.to_string()))?,
+                };
+                let mut names = BTreeSet::new();
+                let taken = library.functions.iter().any(|function| {
+                    self.scripts.function(function.name.as_bytes()).is_some()
+                        || !names.insert(function.name.to_ascii_lowercase())
+                });
                 if taken || self.scripts.library(library.name.as_bytes()).is_some() {
                     return Err(DecodeError::Script("duplicate library or function name".into()));
                 }

@@ -131,6 +131,7 @@ impl State {
             deliveries: self.deliveries.capture(),
             clock: self.clock,
             time_micros: self.time_micros,
+            feature_level: self.feature_level,
         }
     }
 
@@ -172,6 +173,8 @@ pub struct StateSnapshot {
     deliveries: CowTree<DeliveryItem>,
     clock: Millis,
     time_micros: i64,
+    /// It selects the version of the format.
+    feature_level: u32,
 }
 
 impl StateSnapshot {

@@ -15,7 +15,7 @@ pub(crate) mod kept;
 
 /// A state with data in every block type, and a script that spans two blocks.
 fn sample() -> State {
-    let mut state = State::new(Seed([3; 16]));
+    let mut state = State { feature_level: State::STORED_FUNCTIONS - 1, ..State::new(Seed([3; 16])) };
     state.clock = Millis(1_700_000_000_123);
     let settings: [(&[u8], &[u8]); 4] = [
         (b"maxmemory", b"100mb"),
@@ -83,8 +83,8 @@ fn head_blocks_match_the_released_format() {
     assert!(read.waiters.iter().eq(state.waiters.iter()));
 }
 
-/// Version 2 adds pending deliveries, versions 3 to 5 libraries of runtimes V2 to V4, version 5 the cache of `EVAL`, and
-/// version 6 the microseconds of `TIME`.
+/// Version 2 adds pending deliveries, versions 3 to 5 libraries of runtimes V2 to V4, version 5 the cache of `EVAL`,
+/// version 6 the microseconds of `TIME`, and version 7 the registrations of libraries.
 #[test]
 fn deliveries_and_v2_libraries_match_the_released_formats() {
     let check = |state: &State, file: &str| {
@@ -96,7 +96,7 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
         assert_eq!(read.scripts, state.scripts);
         assert!(read.deliveries.iter().eq(state.deliveries.iter()));
     };
-    let mut state = State::new(Seed([3; 16]));
+    let mut state = State { feature_level: State::STORED_FUNCTIONS - 1, ..State::new(Seed([3; 16])) };
     state.deliveries.add_samples();
     check(&state, "fixtures/v2/state-head.txt");
 
@@ -116,4 +116,25 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
     check(&state, "fixtures/v5/state-head.txt");
     state.time_micros = 1_700_000_000_123_456;
     check(&state, "fixtures/v6/state-head.txt");
+    let code = "#!lua name=described\nredis.register_function{function_name='d', callback=function() end, \
+                description='text', flags={'no-writes', 'allow-cross-slot-keys'}}";
+    state.scripts.add_library(
+        quorate_script::load_library(quorate_script::Runtime::V1, code.as_bytes()).expect("a library"),
+    );
+    state.feature_level = State::STORED_FUNCTIONS;
+    check(&state, "fixtures/v7/state-head.txt");
+}
+
+#[test]
+fn only_a_snapshot_without_registrations_runs_its_libraries() {
+    let mut state = sample();
+    let mut library = state.scripts.libraries().next().expect("a library").clone();
+    library.code = b"#!lua name=lib\nerror('it has run')".into();
+    library.functions[0].description = Some(vec![b'x'; 2 << 20]);
+    state.scripts.flush_libraries();
+    state.scripts.add_library(library);
+    let error = State::decode(state.capture().encode()).expect_err("the library fails");
+    assert!(error.to_string().contains("it has run"), "{error}");
+    state.feature_level = State::STORED_FUNCTIONS;
+    assert_eq!(State::decode(state.capture().encode()).expect("no Lua runs").scripts, state.scripts);
 }
