@@ -9,6 +9,7 @@ use bytes::Bytes;
 use quorate_commands::{State, StateDecoder, StateEncoder};
 use quorate_keyspace::Millis;
 use quorate_raft::{Capture, Committed, Fault, LogId, Members, Payload, StateMachine};
+use tokio::time::Instant;
 
 use super::divergence::Divergence;
 use super::durability::Configuration;
@@ -106,7 +107,7 @@ impl Applier {
                     self.check_level(level)?;
                 }
                 self.memory_gate.before_entry(&self.shared);
-                let mut replicated = self.shared.write();
+                let (mut replicated, locked) = (self.shared.write(), Instant::now());
                 let mut frontend = ClientFrontend::new(self, id.index);
                 let flushed_keys = replicated.state.keyspace.flushed_keys();
                 let before = Configuration::of(&replicated.state);
@@ -119,7 +120,7 @@ impl Applier {
                 }
                 self.context.memory.publish(&replicated.state);
                 self.shared.publish(&replicated);
-                drop(replicated);
+                self.shared.unlock(replicated, locked);
                 frontend.deliver(|| self.shared.publish_index(id, true));
             }
         }

@@ -27,6 +27,8 @@ use quorate_machine::state::machine::Replicated;
 
 /// Only a long read holds the lock for longer than this.
 const WRITE_LOCK_TIMEOUT: Duration = Duration::from_millis(2);
+/// After an entry that takes this long, a switch to the waiting readers costs little.
+const FAIR_UNLOCK_TIMEOUT: Duration = Duration::from_millis(1);
 /// How long a task waits for the next entry before it retries the lock.
 const READ_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -289,6 +291,14 @@ impl SharedState {
         replicated
     }
 
+    /// Releases the write lock, which was taken at `locked`. The lock is unfair, so apply could take it again before a
+    /// waiting reader wakes. After a long entry, or if a reader has waited long, it passes to the readers first.
+    pub(crate) fn unlock(&self, replicated: RwLockWriteGuard<'_, Replicated>, locked: Instant) {
+        if self.blocked_readers.load(Ordering::SeqCst) > 0 || locked.elapsed() >= FAIR_UNLOCK_TIMEOUT {
+            RwLockWriteGuard::unlock_fair(replicated);
+        }
+    }
+
     /// Returns for how long a read has kept the apply task waiting, if that is long.
     pub(crate) fn time_behind_read(&self) -> Option<Duration> {
         self.behind_read_since.lock().map(|since| since.elapsed()).filter(|time| *time >= BUSY_TIMEOUT)
@@ -461,5 +471,36 @@ impl SharedState {
         let mut applied = self.applied.subscribe();
         // The sender lives in `self`, so the wait cannot fail.
         let _ = applied.wait_for(|applied| *applied >= index).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns whether a reader has run between two entries. It cannot if it has not begun to wait yet.
+    fn reader_runs_between_entries(shared: &SharedState) -> bool {
+        let has_read = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let (first, locked) = (shared.write(), Instant::now());
+            scope.spawn(|| {
+                let _state = shared.lock_on_own_thread();
+                has_read.store(true, Ordering::SeqCst);
+            });
+            while shared.blocked_readers.load(Ordering::SeqCst) == 0
+                || locked.elapsed() < 5 * FAIR_UNLOCK_TIMEOUT
+            {
+                std::thread::yield_now();
+            }
+            shared.unlock(first, locked);
+            let _second = shared.write();
+            has_read.load(Ordering::SeqCst)
+        })
+    }
+
+    #[test]
+    fn a_blocked_reader_runs_before_the_next_entry() {
+        let shared = SharedState::new();
+        assert!((0..200).any(|_| (0..10).all(|_| reader_runs_between_entries(&shared))));
     }
 }
