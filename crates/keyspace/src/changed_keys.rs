@@ -184,7 +184,7 @@ mod tests {
         assert!(keyspace.take_changes().is_empty());
         let feed = keyspace.take_feed_changes();
         assert_eq!(feed.iter().map(|(db, _)| *db).collect::<Vec<_>>(), [db, other]);
-        assert_eq!(feed[1].1.keys, [b"b"[..].into()]);
+        assert_eq!(feed[1].1.keys, [Box::<[u8]>::from(*b"b")]);
         assert!(keyspace.take_feed_changes().is_empty());
         keyspace.db_mut(other).flush(now, version);
         assert!(keyspace.take_feed_changes().iter().all(|(db, changes)| *db == other && changes.all));
@@ -226,19 +226,22 @@ mod tests {
             }
         };
         assert!(change(false, &set(b"a", None)).is_empty());
-        assert_eq!(change(true, &set(b"a", None)).keys, [b"a"[..].into()]);
-        assert_eq!(change(true, &set(b"b", Some(20))).keys, [b"b"[..].into()]);
+        assert_eq!(change(true, &set(b"a", None)).keys, [Box::<[u8]>::from(*b"a")]);
+        assert_eq!(change(true, &set(b"b", Some(20))).keys, [Box::<[u8]>::from(*b"b")]);
         assert_eq!(
             change(true, &|all| drop(all.db_mut(db).get_mut(b"a", now, version))).keys,
-            [b"a"[..].into()]
+            [Box::<[u8]>::from(*b"a")]
         );
         assert!(change(true, &|all| drop(all.db_mut(db).get_mut(b"x", now, version))).is_empty());
         assert!(change(true, &|all| drop(all.db_mut(db).remove(b"x", now, version))).is_empty());
-        assert_eq!(change(true, &|all| drop(all.remove_expired_keys(Millis(20), 9))).keys, [b"b"[..].into()]);
+        assert_eq!(
+            change(true, &|all| drop(all.remove_expired_keys(Millis(20), 9))).keys,
+            [Box::<[u8]>::from(*b"b")]
+        );
         let renamed = change(true, &|all| {
             all.db_mut(db).rename(b"a", b"c", now, version);
         });
-        assert_eq!(renamed.keys, [b"a"[..].into(), b"c"[..].into()]);
+        assert_eq!(renamed.keys, [Box::<[u8]>::from(*b"a"), Box::<[u8]>::from(*b"c")]);
         assert!(
             change(true, &|all| {
                 all.flush_all(now, version);
