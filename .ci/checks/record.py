@@ -94,7 +94,7 @@ class Record:
         entry = self.entries.get(check.name)
         if not entry or not history.is_ancestor(entry.commit, self.commit):
             return MISSING
-        if not history.is_ancestor(self.candidate, entry.commit) and not check.is_self_test:
+        if not history.is_ancestor(self.candidate, entry.commit):
             return MISSING
         if check.level == Level.GATE or entry.result == FAILED:
             is_outdated = bool(history.differing(entry.commit, self.commit))

@@ -56,8 +56,6 @@ class Step:
     summary_lines: int = 25
     # It runs again after a fix below one of these paths, or in the directory of its own suite.
     area: tuple[str, ...] = ()
-    # It does not test the product, so its result also holds for later candidates.
-    is_self_test: bool = False
 
     @property
     def command_line(self) -> str:
@@ -65,7 +63,7 @@ class Step:
 
     def covers(self, path: str) -> bool:
         own = re.findall(r"\b(?:tests|benches)/[\w-]+/|\bfuzz/", self.command)[:1]
-        return path.startswith(self.area if self.is_self_test else (*own, *self.area))
+        return path.startswith((*own, *self.area))
 
 
 def checks_of(steps: list[Step]) -> dict[str, Step]:

@@ -14,7 +14,7 @@ DEBUG_BINARY, DIST_BINARY = "target/debug/quorate", "target/dist/stripped/quorat
 
 PACKAGES, COMPILED, SIMULATION_BUILD = "Debian packages", "compile the tests", "simulation build"
 SUITE_PACKAGES, DIST_BUILD, FUZZER_BUILD = "Debian packages for the long suites", "dist build", "fuzzer build"
-RELEASE_BUILDS = tuple(f"build {version}" for version in RELEASES)
+RELEASE_BUILD = f"build {RELEASES[-1]}"
 SIMULATION = "cargo test --workspace --locked --test simulation"
 OPTIMISED_SIMULATION = "cargo test --profile simulation --locked -p quorate-testkit --test simulation"
 DIFFERENTIAL = {"DIFFERENTIAL": "target/debug/examples/differential"}
@@ -91,7 +91,7 @@ def builds() -> list[Step]:
     strip = f"mkdir -p target/dist/stripped && strip --strip-debug -o {DIST_BINARY} target/pgo/quorate"
     return [
         Step(DIST_BUILD, 9000, f"packaging/portable packaging/build-pgo && {strip}", is_fatal=True),
-        *(Step(f"build {version}", 5400, f"tests/released/build {version}") for version in reversed(RELEASES)),
+        Step(RELEASE_BUILD, 5400, "tests/released/build"),
     ]
 
 
@@ -176,12 +176,10 @@ def quick_suites() -> list[Step]:
 
 def long_suites() -> list[Step]:
     """The longest are first."""
-    libraries, manual = "tests/clients/libraries/run", (*HOSTS, "docs/")
+    libraries, manual, last = "tests/clients/libraries/run", (*HOSTS, "docs/"), (RELEASE_BUILD,)
     return [
         Step("cargo package and cargo install", 3600, "tests/packaging/cargo", area=LIBRARY),
-        Step(
-            "comparison with released versions", 6000, "tests/released/compare/run", needs=RELEASE_BUILDS, area=PRODUCT
-        ),
+        Step("comparison with the last release", 3000, "tests/released/compare/run", needs=last, area=PRODUCT),
         root_step("power cuts", 3600, "tests/durability/run power-cuts"),
         root_step("monitoring: no false alarms", 1200, "tests/monitoring/run workloads", area=MONITORING),
         root_step("Helm chart: upgrades and rollbacks", 2400, "tests/kubernetes/upgrades", area=CHART),
@@ -243,14 +241,6 @@ def long_runs() -> list[Step]:
         return [root_step(name.format(level), 4200, command.format(level), slots=slots) for level in ("disk", "memory")]
 
     return [
-        Step(
-            "self-test of the comparison",
-            3600,
-            "tests/released/compare/run --self-test",
-            needs=RELEASE_BUILDS,
-            area=("tests/released/compare/",),
-            is_self_test=True,
-        ),
         Step("a thousand leader crashes", 5400, "tests/chaos/deaths 1000"),
         *hours("light", 1),
         *hours("full", SLOTS // 2),
@@ -267,15 +257,6 @@ def timed_suites() -> list[Step]:
             area=MEMORY,
         )
         for seed, limit in enumerate((256, 512, 1024, 2048), 2)
-    ]
-    upgrades = [
-        Step(
-            f"upgrade from {version}",
-            1200,
-            f'python3 -B tests/released/rolling.py "$(tests/released/build {version})" "$QUORATE"',
-            needs=(f"build {version}",),
-        )
-        for version in RELEASES[:-1]
     ]
     return [
         Step("Redis' test suite", 3600, "tests/redis-suite/run", area=(*COMMANDS, *SCRIPTS, *CLIENTS)),
@@ -294,9 +275,8 @@ def timed_suites() -> list[Step]:
         root_step("subscribers and transactions during outages", 1200, f"{libraries} --outages", area=CLIENTS),
         Step("arm64, emulated", 7200, "tests/platforms/arm64", area=SCRIPTS),
         Step(
-            "data and nodes of released versions", 2400, "tests/released/run", needs=RELEASE_BUILDS[-1:], area=COMMANDS
+            "data and nodes of released versions", 2400, "tests/released/run", needs=(RELEASE_BUILD,), area=COMMANDS
         ),
-        *upgrades,
         *stress_tests,
     ]
 

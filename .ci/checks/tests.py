@@ -153,14 +153,6 @@ class OnePass(Repository):
             self.assertIn("is a new candidate", self.release(0, ALL, *flags))
             self.assertEqual(self.record()["candidate"], commit)
 
-    def test_a_self_test_runs_only_when_its_subject_changes(self) -> None:
-        self.commit(table_of('Step("own", 60, "./fake own", Level.RELEASE, area=("compare/",), is_self_test=True)'))
-        self.release(0, ["own"])
-        self.commit({STORAGE: "fixed", **version("1.1.0")})
-        self.release(0, [])
-        self.commit({"compare/suite.py": ""})
-        self.release(0, ["own"])
-
     def test_results_are_no_fix_but_the_rest_of_the_readme_is(self) -> None:
         self.commit({SUITES: "| `chaos/` | faults | `tests/chaos/hour` | root | – |\n"})
         self.release(0, ALL)

@@ -71,7 +71,7 @@ class Node(Process):
             cluster = self.api("/v1/cluster")
             reports = (node["report"] for node in cluster["nodes"].values() if node["number"] == self.number)
             applied = (next(reports, None) or {}).get("applied")
-            # Idle nodes of 0.1.0 commit four entries per second.
+            # Under load, a node is always a few entries behind.
             return applied is not None and applied >= cluster["committed"] - 8
 
         until(f"{self.name} to become ready", is_ready, TIMEOUT, UNAVAILABLE, self.last_lines)

@@ -4,9 +4,13 @@ import pathlib
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+LAST_RELEASE = max(
+    (file.parent.name for file in ROOT.glob("tests/released/*/commit")),
+    key=lambda version: [int(number) for number in version.split(".")],
+)
 
 
-def previous_chart(directory: pathlib.Path, version: str) -> pathlib.Path:
+def previous_chart(directory: pathlib.Path, version: str = LAST_RELEASE) -> pathlib.Path:
     directory /= version
     directory.mkdir()
     commit = (ROOT / "tests/released" / version / "commit").read_text().strip()

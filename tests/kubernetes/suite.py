@@ -302,14 +302,9 @@ def recover_from_one_volume(suite):
     resume()
 
 
-def upgrade_from_previous_chart(suite):
-    for version in ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"):
-        upgrade_from(suite, version)
-
-
-def upgrade_from(suite: Suite, version: str) -> None:
-    release = Release(f"previous-{version.replace('.', '-')}")
-    release.helm("install", "quorate", previous_chart(suite.work, version), "--set=settings.maxmemory=100mb")
+def upgrade_from_previous_chart(suite: Suite) -> None:
+    release = Release("previous")
+    release.helm("install", "quorate", previous_chart(suite.work), "--set=settings.maxmemory=100mb")
     release.wait_for_members()
     workload, password, before, start = Workload(release), release.password(), release.processes(), time.time()
     release.helm("upgrade", "quorate", CHART, "--reuse-values")

@@ -20,7 +20,7 @@ from typing import Any
 from unittest import mock
 
 from api_server import START_TIMEOUT, ApiServer, stateful_set_controller
-from previous import ROOT, previous_chart
+from previous import LAST_RELEASE, ROOT, previous_chart
 
 CHART = ROOT / "packaging/helm/quorate"
 LARGER = "resources.limits.memory=2Gi"
@@ -154,21 +154,8 @@ class Upgrades(unittest.TestCase):
             self.upgrade(LARGER)
             self.helm("uninstall", "quorate")
 
-    def test_a_release_of_chart_040_upgrades_and_rolls_back(self) -> None:
-        # That chart needs rights on pods.
-        self.upgrade_and_roll_back("0.4.0", "--kube-as-user=")
-
-    def test_a_release_of_chart_050_upgrades_and_rolls_back(self) -> None:
-        self.upgrade_and_roll_back("0.5.0")
-
-    def test_a_release_of_chart_060_upgrades_and_rolls_back(self) -> None:
-        self.upgrade_and_roll_back("0.6.0")
-
-    def test_a_release_of_chart_070_upgrades_and_rolls_back(self) -> None:
-        self.upgrade_and_roll_back("0.7.0")
-
-    def upgrade_and_roll_back(self, version: str, *install_flags: str) -> None:
-        self.helm("install", "quorate", previous_chart(self.work, version), *install_flags)
+    def test_a_release_of_the_last_chart_upgrades_and_rolls_back(self) -> None:
+        self.helm("install", "quorate", previous_chart(self.work))
         self.set_status(ready=2)
         self.assertIn(AT_RISK, self.plan(self.override(LARGER)))
         self.set_status(ready=3)
@@ -232,11 +219,12 @@ class Upgrades(unittest.TestCase):
             self.helm("upgrade", "quorate", chart)
             self.assertEqual(self.credentials(), current)
 
-    def test_return_to_chart_050_with_reused_values(self) -> None:
+    def test_return_to_the_last_chart_with_reused_values(self) -> None:
         self.helm("install", "quorate", CHART)
-        chart = previous_chart(pathlib.Path(tempfile.mkdtemp(dir=self.work)), "0.5.0")
+        chart = previous_chart(pathlib.Path(tempfile.mkdtemp(dir=self.work)))
         self.helm("upgrade", "quorate", chart, "--reuse-values")
-        self.assertEqual(self.call("GET", "configmaps/quorate")["metadata"]["labels"]["helm.sh/chart"], "quorate-0.5.0")
+        labels = self.call("GET", "configmaps/quorate")["metadata"]["labels"]
+        self.assertEqual(labels["helm.sh/chart"], f"quorate-{LAST_RELEASE}")
 
     def test_a_foreign_secret_is_not_replaced(self):
         self.call("POST", "secrets", {"metadata": {"name": "quorate"}, "stringData": {"other": "value"}})

@@ -18,7 +18,6 @@ from harness import Failed
 Probe = tuple[str, Any, Any]
 # The results of one server, by the names of the probes.
 Results = Iterable[tuple[str, Any]]
-OLDEST_RELEASE = "0.1.0"
 SPOILED_RUNS_MAX = 5
 CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 
@@ -29,9 +28,6 @@ class Spoiled(Exception):
 
 class Check:
     """Runs a release and the binary under test together. `on_redis` is missing if Redis has no such behaviour."""
-
-    # The oldest release that the check is run against.
-    since = OLDEST_RELEASE
 
     def __init__(
         self,
@@ -66,10 +62,9 @@ class Scenario(Check):
         observe: Callable[[pathlib.Path], Results],
         on_redis: Callable[[], Results] | None = None,
         pair: Callable[[dict[str, Any], dict[str, Any]], Iterable[Probe]] | None = None,
-        since: str = OLDEST_RELEASE,
     ):
         self.name, self.observe, self.on_redis, self.pair = name, observe, on_redis, pair or pair_by_name
-        self.since, self.known = since, {}
+        self.known = {}
 
     def probes(self, release: pathlib.Path, subject: pathlib.Path, attempt: int) -> list[Probe]:
         # With its role, so that a binary that is compared with itself runs twice.

@@ -1,9 +1,7 @@
-"""Compares a binary with a release, and checks the reasons for the differences."""
+"""Compares a binary with the last release, and checks the reasons for the differences."""
 
 import collections
-import functools
 import pathlib
-import subprocess
 import time
 from typing import NamedTuple
 
@@ -24,7 +22,7 @@ import scripts
 import timeouts
 from checks import Check
 from differences import Difference, differences, result_at
-from reasons import REDIS, Reason, numbers
+from reasons import Reason
 
 CHECKS = [
     commands.CHECK,
@@ -52,37 +50,22 @@ class Verdict(NamedTuple):
     objections: list[str]
 
 
-@functools.cache
-def binary_of(version: str) -> pathlib.Path:
-    build = pathlib.Path(__file__).parents[1] / "build"
-    return pathlib.Path(subprocess.check_output([build, version], text=True).strip()).resolve()
-
-
 def select(parts: list[str]) -> list[Check]:
     return [check for check in CHECKS if {check.name, check.name.split("/")[0]} & set(parts)]
 
 
-def releases_needed(version: str, checks: list[Check], reasons: list[Reason]) -> set[str]:
-    """Returns the release itself, and the earlier ones that check its reasons in these checks."""
-    restored = (reason for reason in reasons if reason.part and version in reason.releases)
-    return {version} | {reason.as_in for reason in restored if set(select([reason.part])) & set(checks)}
-
-
 class Comparison(NamedTuple):
-    version: str
+    release: pathlib.Path
     subject: pathlib.Path
     reasons: list[Reason]
 
     def run(self, checks: list[Check]) -> dict[Difference, Verdict]:
         found = {}
         for check in checks:
-            if numbers(self.version) < numbers(check.since):
-                print(f"{self.version}, {check.name}: compared only with {check.since} and later", flush=True)
-                continue
             start, verdicts = time.monotonic(), self.confirmed(check)
-            count = len(check.probes(binary_of(self.version), self.subject, 0))
+            count = len(check.probes(self.release, self.subject, 0))
             print(
-                f"{self.version}, {check.name}: {count} probes, {len(verdicts)} differences, "
+                f"{check.name}: {count} probes, {len(verdicts)} differences, "
                 f"{len(unexplained(verdicts))} without a reason, {time.monotonic() - start:.0f} s",
                 flush=True,
             )
@@ -107,20 +90,17 @@ class Comparison(NamedTuple):
         return found
 
     def judge(self, check: Check, attempt: int) -> dict[Difference, Verdict]:
-        probes = check.probes(binary_of(self.version), self.subject, attempt)
+        probes = check.probes(self.release, self.subject, attempt)
         found = (difference for probe in probes for difference in differences(*probe))
         return {difference: self.verdict(difference, check, attempt) for difference in found}
 
     def verdict(self, difference: Difference, check: Check, attempt: int) -> Verdict:
-        def result_of(witness: str) -> str:
-            if witness == REDIS:
-                return result_at(difference.name, check.redis_results(attempt))
-            probes = check.probes(binary_of(witness), self.subject, attempt)
-            return result_at(difference.name, [(name, old) for name, old, _ in probes])
+        def result_of_redis() -> str:
+            return result_at(difference.name, check.redis_results(attempt))
 
         objections = []
-        for reason in (reason for reason in self.reasons if reason.covers(self.version, difference)):
-            if not (objection := reason.objection(difference, result_of)):
+        for reason in (reason for reason in self.reasons if reason.covers(difference)):
+            if not (objection := reason.objection(difference, result_of_redis)):
                 return Verdict(reason, [])
             objections.append(f"not {reason.kind}: {objection}")
         return Verdict(None, objections)

@@ -23,8 +23,6 @@ from harness.production import MEMORY_BYTES, ProductionCluster
 from harness.users import PASSWORD, USER, recommended_users
 from nodes import start_redis, wait_for_feature_level
 
-# The profile follows the current manual, so older releases are left out.
-FIRST_RELEASE = "0.5.0"
 BASE_PORT = 14401
 # In seconds. A longer stall could start an election.
 STALL_MAX = 6
@@ -68,7 +66,7 @@ class Deployed(NamedTuple):
 
 def scenario(name: str, measure: Callable[[Deployed], Results], memory_bytes: int = MEMORY_BYTES) -> Scenario:
     observe = functools.partial(on_follower, measure=measure, memory_bytes=memory_bytes)
-    return Scenario(f"mixed/{name}", observe, functools.partial(on_redis, measure), counts.pair, FIRST_RELEASE)
+    return Scenario(f"mixed/{name}", observe, functools.partial(on_redis, measure), counts.pair)
 
 
 def on_follower(binary: pathlib.Path, measure: Callable[[Deployed], Results], memory_bytes: int) -> Results:

@@ -30,9 +30,6 @@ TRAFFIC_SECONDS = 26
 
 
 def observe(binary: pathlib.Path) -> Results:
-    if subprocess.run([binary, "doctor", "--help"], capture_output=True, check=False).returncode:
-        # The release has no doctor, so its probes are absent.
-        return
     with Servers() as servers:
         nodes = separate_nodes(servers, binary, TRAFFIC)
         for node in nodes.values():

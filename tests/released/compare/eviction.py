@@ -7,10 +7,10 @@ import pathlib
 
 from checks import Results, Scenario
 from harness import UNAVAILABLE, Client, Cluster, Node, Redis, Servers, call, until
-from nodes import FLAGS, has_setting, preload, start_redis, wait_for_feature_level
+from nodes import FLAGS, preload, start_redis, wait_for_feature_level
 
 MEMORY_MAX = "256mb"
-# 117 MiB, which the debug build of every release can hold. The values just fill a size class of the allocator.
+# 117 MiB, which a debug build can hold. The values just fill a size class of the allocator.
 SESSIONS, SESSION_BYTES = 1500, 81_000
 # Eviction follows writes, a few keys at a time.
 LATER_WRITES = 50
@@ -19,8 +19,8 @@ LATER_WRITES = 50
 def observe(binary: pathlib.Path) -> Results:
     with Servers() as servers:
         preload(servers, pathlib.Path(__file__).with_name("slow_start.c"))
-        limit = [f"--process-memory-max={MEMORY_MAX}"] if has_setting(binary, "process-memory-max") else []
-        cluster = Cluster(servers, binary, *FLAGS, "--election=500ms", "--segment-bytes=8mb", *limit, size=1)
+        limit = f"--process-memory-max={MEMORY_MAX}"
+        cluster = Cluster(servers, binary, *FLAGS, "--election=500ms", "--segment-bytes=8mb", limit, size=1)
         wait_for_feature_level(cluster)
         return restart(cluster[1])
 

@@ -78,11 +78,7 @@ def measure(port: int, has_read_modes: bool) -> Iterator[tuple[str, Any]]:
             writers[f"{name} in a script"] = ["EVALSHA", client("SCRIPT", "LOAD", script)]
         for mode in READ_MODES:
             setup = [["CLIENT", "READMODE", mode]] if has_read_modes else []
-            try:
-                client.pipeline(setup)
-            except ErrorReply:
-                # The release lacks this mode, so its probes are absent.
-                continue
+            client.pipeline(setup)
             for name, command in draws(writers, mode):
                 client("DEL", "writes")
                 reported = count(port, setup, [*command, 1, "writes"], bool, is_numbered=True)

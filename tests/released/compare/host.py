@@ -14,7 +14,6 @@ from typing import Any
 from checks import Probe, Results, Scenario
 from differences import ABSENT
 from harness import UNAVAILABLE, Client, Process, Servers, until
-from nodes import has_setting
 
 CONFIG = pathlib.Path("/etc/quorate/quorate.toml")
 FILES = CONFIG.parent
@@ -71,8 +70,7 @@ def observe(binary: pathlib.Path) -> Results:
     with Servers() as servers:
         host = Host(servers, binary)
         for name, settings in SETUPS.items():
-            if all(has_setting(BINARY, setting) for setting in settings):
-                yield from host.with_node(name, settings)
+            yield from host.with_node(name, settings)
         for user in ("quorate", "redis"):
             host.configure({}, user)
             yield f"host of the user {user}: doctor --config", host.run(f"doctor --json --config {CONFIG}", "root")

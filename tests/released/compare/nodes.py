@@ -1,7 +1,6 @@
-"""Nodes of any version, a real Redis, and a client whose replies can be compared."""
+"""Nodes of either version, a real Redis, and a client whose replies can be compared."""
 
 import contextlib
-import functools
 import os
 import pathlib
 import subprocess
@@ -43,11 +42,6 @@ class Connection(Client):
 
 def is_error(reply: Any) -> bool:
     return isinstance(reply, str) and reply.startswith("-")
-
-
-@functools.cache
-def has_setting(binary: pathlib.Path, name: str) -> bool:
-    return f"--{name} " in subprocess.check_output([binary, "serve", "--help"], text=True)
 
 
 def start_redis(servers: Servers, *flags: Any) -> Redis:

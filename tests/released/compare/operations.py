@@ -13,7 +13,7 @@ from typing import Any
 from checks import Probe, Scenario
 from differences import ABSENT, shape
 from harness import UNAVAILABLE, Cluster, Servers, until
-from nodes import FLAGS, has_setting, wait_for_feature_level
+from nodes import FLAGS, wait_for_feature_level
 
 OTHER_USER = 4321
 # METHOD PATH [BODY], in order. Node 1 receives them, and is the leader.
@@ -100,8 +100,7 @@ def observe(binary: pathlib.Path) -> Iterator[tuple[str, Any]]:
     with Servers() as servers:
         rdb_file = servers.directory / "dump.rdb"
         rdb_file.touch()
-        has_rdb_file = has_setting(binary, "rdb-file")
-        cluster = Cluster(servers, binary, *FLAGS, *([f"--rdb-file={rdb_file}"] if has_rdb_file else []))
+        cluster = Cluster(servers, binary, *FLAGS, f"--rdb-file={rdb_file}")
         wait_for_feature_level(cluster)
         operator, first = Operator(binary, cluster), cluster[1]
         if cluster.leader() is not first:
@@ -115,9 +114,8 @@ def observe(binary: pathlib.Path) -> Iterator[tuple[str, Any]]:
             for number, line in enumerate(COMMAND_LINES):
                 cluster.leader()
                 yield f"command line: {line}{' (again)' if line in COMMAND_LINES[:number] else ''}", operator.run(line)
-            if has_rdb_file:
-                client("SAVE")
-                yield "mode: rdb-file", mode(rdb_file)
+            client("SAVE")
+            yield "mode: rdb-file", mode(rdb_file)
             for name, path in FILES.items():
                 yield f"mode: {name}", mode(servers.directory / path)
             yield from operator.as_other_user("without a password")

@@ -28,7 +28,7 @@ COUNT = "return #cjson.decode(redis.call('GET', KEYS[1]))"
 LIBRARY = f"""#!lua name=documents
 redis.register_function{{function_name = 'count', callback = function(KEYS) {COUNT} end, flags = {{'no-writes'}}}}
 """
-# All releases have these commands. `@` is the number of the connection.
+# `@` is the number of the connection.
 FAMILIES = {
     "strings": ["SET s@ text", "APPEND s@ more", "INCR counter", "GET document", "LCS s0 s@"],
     "bitmaps": ["SETBIT bits @ 1", "BITCOUNT document", "BITOP NOT inverse bits"],

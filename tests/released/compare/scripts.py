@@ -11,9 +11,7 @@ from harness import TIMEOUT, Servers
 from nodes import Connection, is_error, single_nodes, start_redis
 
 CORPUS = tomllib.loads((pathlib.Path(__file__).parent / "scripts.toml").read_text())
-# The default budget of releases that lack `script-max-steps`, by whether they have feature levels above 1.
-FIXED_BUDGETS = {False: 50_000_000, True: 100_000_000}
-# Runtime V1 counts instructions in thousands.
+# A margin for the steps that follow the call of `os.clock`.
 UNCOUNTED_STEPS = 1000
 
 
@@ -28,8 +26,7 @@ def probes(release: pathlib.Path, subject: pathlib.Path) -> Iterator[Probe]:
             yield f"script: {name}", ABSENT if is_error(before) and not is_error(after) else before, after
         for connection in (old, new):
             assert not is_error(connection("EVAL", CORPUS["data"], 0)), "the data of the workloads is loaded"
-        old_budget = default_budget(old) or FIXED_BUDGETS[nodes[0].api("/v1/cluster").get("feature_level", 1) > 1]
-        new_budget = default_budget(new)
+        old_budget, new_budget = default_budget(old), default_budget(new)
         for name, work in CORPUS["workloads"].items():
             code = f"{CORPUS['variables']} {work} return os.clock() * 1e8"
             steps = old("EVAL", code, 0)
@@ -45,8 +42,8 @@ def on_redis() -> Results:
 
 
 def default_budget(connection: Connection) -> int:
-    _, *found = connection("CONFIG", "GET", "script-max-steps")
-    return int(found[1][1:]) if found else 0
+    *_, value = connection("CONFIG", "GET", "script-max-steps")
+    return int(value[1:])
 
 
 def fits(connection: Connection, code: str, budget: int) -> Any:
