@@ -14,7 +14,9 @@ DEBUG_BINARY, DIST_BINARY = "target/debug/quorate", "target/dist/stripped/quorat
 
 PACKAGES, COMPILED, SIMULATION_BUILD = "Debian packages", "compile the tests", "simulation build"
 SUITE_PACKAGES, DIST_BUILD, FUZZER_BUILD = "Debian packages for the long suites", "dist build", "fuzzer build"
-RELEASE_BUILD = f"build {RELEASES[-1]}"
+# The newest release with which a node refuses to share a cluster.
+TOO_OLD = "0.6.0"
+RELEASE_BUILD, TOO_OLD_BUILD = f"build {RELEASES[-1]}", f"build {TOO_OLD}"
 SIMULATION = "cargo test --workspace --locked --test simulation"
 OPTIMISED_SIMULATION = "cargo test --profile simulation --locked -p quorate-testkit --test simulation"
 DIFFERENTIAL = {"DIFFERENTIAL": "target/debug/examples/differential"}
@@ -92,6 +94,7 @@ def builds() -> list[Step]:
     return [
         Step(DIST_BUILD, 9000, f"packaging/portable packaging/build-pgo && {strip}", is_fatal=True),
         Step(RELEASE_BUILD, 5400, "tests/released/build"),
+        Step(TOO_OLD_BUILD, 5400, f"tests/released/build {TOO_OLD}"),
     ]
 
 
@@ -143,7 +146,11 @@ def release_computations() -> list[Step]:
 
 def quick_suites() -> list[Step]:
     """Each has its own ports or its own network namespace. The longest are first."""
-    last_sets = f"tests/released/{RELEASES[-1]}/*/"
+    # One step, because both use the same ports.
+    released = (
+        f'python3 -B tests/released/check.py "$QUORATE" tests/released/{RELEASES[-1]}/*/ && '
+        f'python3 -B tests/released/voter_gone.py "$QUORATE" tests/released/{RELEASES[0]}/killed/'
+    )
     differential = [
         Step(
             f"random commands, compared with {server}",
@@ -154,7 +161,7 @@ def quick_suites() -> list[Step]:
         for port, server in enumerate(("redis-7.0", "redis-8.2", "valkey-9"), 16501)
     ]
     return [
-        Step("data of the last release", 1200, f'python3 -B tests/released/check.py "$QUORATE" {last_sets}'),
+        Step("data of the last release, and of the first", 1200, released),
         root_step("memory stress test", 1200, "tests/memory/run"),
         Step("import: expiries", 1200, "tests/migration/expiries"),
         Step("TLS with stock clients", 1200, "tests/tls/run"),
@@ -275,7 +282,11 @@ def timed_suites() -> list[Step]:
         root_step("subscribers and transactions during outages", 1200, f"{libraries} --outages", area=CLIENTS),
         Step("arm64, emulated", 7200, "tests/platforms/arm64", area=SCRIPTS),
         Step(
-            "data and nodes of released versions", 2400, "tests/released/run", needs=(RELEASE_BUILD,), area=COMMANDS
+            "data and nodes of released versions",
+            3600,
+            "tests/released/run",
+            needs=(RELEASE_BUILD, TOO_OLD_BUILD),
+            area=(*COMMANDS, "crates/engine/src/parts/"),
         ),
         *stress_tests,
     ]

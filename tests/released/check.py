@@ -5,16 +5,23 @@ the stopped directories, the nodes are started, the backup is restored into a ne
 that. An archive is verified and restored. In the end one thing of each kind is changed, and the comparison must see it.
 """
 
+import concurrent.futures
 import contextlib
 import json
 import pathlib
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable, Iterable, Iterator
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 import contents
-from harness import Client, Node, Ports, Servers
+from harness import UNAVAILABLE, Client, Node, Ports, Servers, until
+
+# The nodes whose directories a set has.
+NUMBERS = (1, 2, 4)
+# No client is served below it.
+FEATURE_LEVEL_MIN = 9
 
 # Changes to what `data.py` has written: database or -, name and kind, and the command that makes each.
 CHANGES = (
@@ -39,13 +46,19 @@ CHANGES = (
 )
 
 
-def check(binary: str, found: pathlib.Path) -> list:
-    """Sentences that name what is wrong."""
+@contextlib.contextmanager
+def unpacked(found: pathlib.Path) -> Iterator[tuple[pathlib.Path, dict, list]]:
+    """Yields a temporary directory with the files of a set, its `set.json`, and its expected contents."""
     told = json.loads((found / "set.json").read_text())
     expected = [contents.parse(line) for line in (found / "expect.tsv").read_text().splitlines()]
     with tempfile.TemporaryDirectory(prefix="quorate-released-") as directory:
-        work = pathlib.Path(directory)
-        subprocess.run(["tar", "-xJf", found.absolute() / "data.tar.xz", "-C", work], check=True)
+        subprocess.run(["tar", "-xJf", found.absolute() / "data.tar.xz", "-C", directory], check=True)
+        yield pathlib.Path(directory), told, expected
+
+
+def check(binary: str, found: pathlib.Path) -> list:
+    """Sentences that name what is wrong."""
+    with unpacked(found) as (work, told, expected):
         return [
             *(f"recover: {wrong}" for wrong in of_recovered(binary, work, told, expected)),
             *(f"nodes: {wrong}" for wrong in of_nodes(binary, work, told, expected)),
@@ -61,11 +74,35 @@ def run(*command):
         raise SystemExit(f"{' '.join(map(str, command))}: exit status {done.returncode}\n{done.stdout}")
 
 
-def of_nodes(binary: str, work: pathlib.Path, told: dict, expected: list):
+def start_nodes(servers: Servers, binary: str, told: dict, numbers: Iterable[int]) -> list[Node]:
     # The data directories remember the peer addresses that the set was written with.
     base = told.get("peer_port_base", Ports.of(0).peer)
+    return [Node(servers, binary, n, *told["flags"], f"--peer-bind=127.0.0.1:{base + n}") for n in numbers]
+
+
+def served_too_early(nodes: list[Node], password: str | None) -> Iterator[str]:
+    """Reads from each starting node as soon as it can, and checks its feature level right after the first reply."""
+
+    def has_served(node: Node) -> bool:
+        node.check()
+        with node.client(password) as client:
+            return client("DBSIZE") is not None
+
+    def level_when_served(node: Node) -> int:
+        until(f"{node.name} to serve", lambda: has_served(node), retry=UNAVAILABLE, explain=node.last_lines)
+        return node.api("/v1/cluster")["feature_level"]
+
+    with concurrent.futures.ThreadPoolExecutor(len(nodes)) as pool:
+        levels = list(pool.map(level_when_served, nodes))
+    for node, level in zip(nodes, levels, strict=True):
+        if level < FEATURE_LEVEL_MIN:
+            yield f"node {node.number} has served a client at feature level {level}: expected {FEATURE_LEVEL_MIN}"
+
+
+def of_nodes(binary: str, work: pathlib.Path, told: dict, expected: list):
     with Servers(work) as servers:
-        nodes = [Node(servers, binary, n, *told["flags"], f"--peer-bind=127.0.0.1:{base + n}") for n in (1, 2, 4)]
+        nodes = start_nodes(servers, binary, told, NUMBERS)
+        yield from served_too_early(nodes, told["password"])
         for node in nodes:
             node.wait_until_ready()
         for node in nodes:
@@ -111,7 +148,7 @@ def restored(binary: str, backup: pathlib.Path, directory: pathlib.Path, passwor
 def of_recovered(binary: str, work: pathlib.Path, told: dict, expected: list):
     """The directory with the newest last entry holds every acknowledged write."""
     backups = {}
-    for number in (1, 2, 4):
+    for number in NUMBERS:
         backup = work / f"recovered-{number}"
         report = subprocess.check_output([binary, "recover", work / f"node-{number}", backup, "--json"])
         last = json.loads(report)["last_entry"]
@@ -167,14 +204,15 @@ def not_seen(client: Client, expected: list):
             yield f"{title}: it was changed, and the comparison does not see it"
 
 
-def main():
-    binary, *sets = sys.argv[1:] if len(sys.argv) > 1 else sys.exit(__doc__)
+def check_sets(check_one: Callable[[str, pathlib.Path], list], usage: str) -> None:
+    """Checks the binary and the sets of the command line, and exits."""
+    binary, *sets = sys.argv[1:] if len(sys.argv) > 1 else sys.exit(usage)
     here = pathlib.Path(__file__).resolve().parent
     wrong = []
     for found in map(pathlib.Path, sets or sorted(path.parent for path in here.glob("*/*/data.tar.xz"))):
         name = f"{found.absolute().parent.name}/{found.name}"
         print(f"{name}: ", end="", flush=True)
-        differences = check(binary, found)
+        differences = check_one(binary, found)
         print(f"{len(differences)} differences" if differences else "everything is there", flush=True)
         for difference in differences[:40]:
             print(f"  {difference}")
@@ -182,4 +220,5 @@ def main():
     sys.exit(1 if wrong else 0)
 
 
-main()
+if __name__ == "__main__":
+    check_sets(check, __doc__)

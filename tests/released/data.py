@@ -4,6 +4,7 @@ The log keeps commands, not what they have done, so each of them is there once a
 before a snapshot and after it: its results are then read from the snapshot and made anew from the log.
 """
 
+import hashlib
 import itertools
 
 from harness import Client, ErrorReply
@@ -45,6 +46,7 @@ redis.call('RPUSH', KEYS[1], time[1], time[2], redis.call('SRANDMEMBER', KEYS[2]
 for name, value in pairs({one = 1, two = 2, three = 0.1, four = -0}) do redis.call('RPUSH', KEYS[1], name, value) end
 return redis.sha1hex(ARGV[1])
 """
+SCRIPT_DIGEST = hashlib.sha1(SCRIPT.encode()).hexdigest()
 
 
 def pattern(size: int, seed: int = 1) -> bytes:
@@ -69,6 +71,14 @@ class Writer:
         except ErrorReply:
             return
         raise SystemExit(f"{arguments} is not refused")
+
+
+def users_and_settings(to: Writer) -> None:
+    """`round` needs these users."""
+    for user, rules in {**USERS, "deleted": ["on"]}.items():
+        to("ACL", "SETUSER", user, *rules)
+    to("ACL", "DELUSER", "deleted")
+    to("CONFIG", "SET", *(part for pair in SETTINGS.items() for part in pair))
 
 
 def round(to: Writer, p: str):

@@ -71,10 +71,7 @@ def fill(nodes: Cluster, password: str | None, start_node_4: Callable[[], Node])
     to("SCRIPT", "LOAD", "return 'flushed'")
     for command in (["FLUSHALL"], ["FUNCTION", "FLUSH"], ["SCRIPT", "FLUSH"]):
         to(*command)
-    for user, rules in {**data.USERS, "deleted": ["on"]}.items():
-        to("ACL", "SETUSER", user, *rules)
-    to("ACL", "DELUSER", "deleted")
-    to("CONFIG", "SET", *(part for pair in data.SETTINGS.items() for part in pair))
+    data.users_and_settings(to)
     data.round(to, "first:")
     nodes[1].api("/v1/leader/transfer", "POST", {"to": 2})
 

@@ -1,15 +1,20 @@
 """rolling.py OLD NEW: three nodes of OLD become NEW under load, one after the other, and go back as far as promised. One of
-them moves to another address.
+them moves to another address. The mixed cluster applies every command that writes, and each version starts from snapshots
+that the other has written.
 
-Exits with 1 if a client of a node that was not replaced met an error, or if anything that was acknowledged is lost.
+Exits with 1 if a client of a node that was not replaced met an error, if anything that was acknowledged is lost, or if the
+nodes differ.
 """
 
+import contextlib
 import pathlib
 import sys
 import threading
 import time
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+import contents
+import data
 from harness import UNAVAILABLE, Client, Cluster, Node, Ports, Servers, until
 
 # Writes of each client before the next node is replaced.
@@ -80,6 +85,7 @@ def goes_on(loads: list):
 
 
 def replace(node: Node, binary: str, loads: list, title: str):
+    node.api("/v1/snapshots", "POST", {"node": node.number})
     own = [load for load in loads if load.node == node.number]
     for load in own:
         load.stops = True
@@ -95,6 +101,25 @@ def replace(node: Node, binary: str, loads: list, title: str):
     print(f"node {node.number} is {title}; versions {versions}, feature level {cluster['feature_level']}", flush=True)
 
 
+def write_everything(nodes: Cluster, prefix: str) -> None:
+    with contextlib.ExitStack() as stack:
+        to = data.Writer([stack.enter_context(node.client()) for node in nodes])
+        data.users_and_settings(to)
+        data.round(to, prefix)
+
+
+def rows_of(node: Node) -> list:
+    """What a node holds, without the keys of the load."""
+    with node.client() as client:
+        rows = [*contents.keys(client), *contents.others(client, data.SETTINGS, [data.SCRIPT_DIGEST])]
+    return [row for row in rows if not row[1].startswith("client-")]
+
+
+def differing(nodes: Cluster, expected: list, when: str) -> list[str]:
+    differences = ((node, contents.differences(expected, rows_of(node))) for node in nodes)
+    return [f"{when}, node {node.number}: {what}" for node, found in differences for what in found]
+
+
 def level_of(node: Node) -> int:
     """The feature level that the node's program knows."""
     return node.api("/v1/cluster")["nodes"][str(node.number)]["report"]["feature_level"]
@@ -106,6 +131,7 @@ def main():
         nodes = Cluster(servers, old)
         nodes.wait_until_ready()
         known = level_of(nodes[1])
+        write_everything(nodes, "old:")
         loads = [Load(node.number, number) for node in nodes for number in range(3)]
         for load in loads:
             load.start()
@@ -113,17 +139,17 @@ def main():
         # With its new program node 1 gets another address. Nobody tells the others, which look in their membership.
         own, moved = f"127.0.0.1:{Ports.of(1).peer}", f"127.0.0.1:{Ports.of(4).peer}"
         nodes[1].command += ["--peer-bind", moved, "--peers", nodes.peers.replace(own, moved)]
+        for number in (1, 2):
+            replace(nodes[number], new, loads, "new")
+        write_everything(nodes, "mixed:")
+        expected = rows_of(nodes[3])
+        wrong = differing(nodes, expected, "in the mixed cluster")
         # Back, before the last node is new; then all.
-        for number, binary, title in (
-            (1, new, "new"),
-            (2, new, "new"),
-            (2, old, "old again"),
-            (1, old, "old again"),
-            (1, new, "new"),
-            (2, new, "new"),
-            (3, new, "new"),
-        ):
-            replace(nodes[number], binary, loads, title)
+        for number in (2, 1):
+            replace(nodes[number], old, loads, "old again")
+        wrong += differing(nodes, expected, "after the rollback")
+        for node in nodes:
+            replace(node, new, loads, "new")
         knows = level_of(nodes[1])
         until(f"feature level {knows}", lambda: nodes[1].api("/v1/cluster")["feature_level"] == knows, 60, UNAVAILABLE)
         if knows == known:
@@ -131,11 +157,14 @@ def main():
                 replace(node, old, loads, "old again")
         else:
             print(f"the feature level has risen from {known}: there is no way back")
+            for node in nodes:
+                replace(node, new, loads, "restarted at that level")
         for load in loads:
             load.ends = True
         for load in loads:
             load.join(60)
-        wrong = [error for load in loads for error in load.errors]
+        wrong += differing(nodes, expected, "after the upgrade")
+        wrong += [error for load in loads for error in load.errors]
         for node in nodes:
             with node.client() as client:
                 wrong += [f"node {node.number}: {what}" for load in loads for what in load.wrong(client)]
