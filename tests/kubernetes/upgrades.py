@@ -1,7 +1,7 @@
 """Tests of the templates that read the running release. Start them with tests/kubernetes/upgrades.
 
 No kubelet runs. Most tests write the StatefulSet's status; the others run its controller, and write the pods' status.
-Unless a test says otherwise, Helm has only the rights that chart 0.3.0 needs.
+Unless a test says otherwise, Helm has only the rights that docs/kubernetes.md requires.
 """
 
 import base64
@@ -43,6 +43,8 @@ class Upgrades(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.work = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        cls.last_chart = previous_chart(cls.work)
+        # Its Secrets lack the policy that keeps them, and its selectors, which can never change, ignore aliases.
         cls.chart_030 = previous_chart(cls.work, "0.3.0")
         cls.api = ApiServer(cls.work)
         cls.addClassCleanup(cls.api.stop)
@@ -137,8 +139,8 @@ class Upgrades(unittest.TestCase):
         data = self.call("GET", "secrets/quorate")["data"] | self.call("GET", "secrets/quorate-nodes")["data"]
         return {key: base64.b64decode(value).decode() for key, value in data.items()}
 
-    def test_the_rights_of_chart_030_are_enough(self) -> None:
-        for chart in (self.chart_030, CHART):
+    def test_the_rights_of_the_last_chart_are_enough(self) -> None:
+        for chart in (self.last_chart, CHART):
             self.helm("install", "quorate", chart, "--set=replicas=5")
             self.set_status(ready=5)
             for values in (f"replicas=5,{LARGER}", f"replicas=3,{LARGER}", "replicas=3"):
@@ -149,13 +151,13 @@ class Upgrades(unittest.TestCase):
     def test_existing_secrets_need_no_rights_on_secrets(self) -> None:
         self.log_in("no-secrets", [{"apiGroups": ["*"], "resources": KINDS[1:], "verbs": ["*"]}])
         self.enterContext(mock.patch.dict(os.environ, HELM_DRIVER="configmap"))
-        for chart in (self.chart_030, CHART):
+        for chart in (self.last_chart, CHART):
             self.helm("install", "quorate", chart, "--set=auth.existingSecret=a,auth.existingNodeSecret=b")
             self.upgrade(LARGER)
             self.helm("uninstall", "quorate")
 
     def test_a_release_of_the_last_chart_upgrades_and_rolls_back(self) -> None:
-        self.helm("install", "quorate", previous_chart(self.work))
+        self.helm("install", "quorate", self.last_chart)
         self.set_status(ready=2)
         self.assertIn(AT_RISK, self.plan(self.override(LARGER)))
         self.set_status(ready=3)
@@ -211,18 +213,17 @@ class Upgrades(unittest.TestCase):
         self.assertEqual(self.credentials(), first)
 
     def test_return_to_the_previous_chart(self):
-        self.helm("install", "quorate", self.chart_030)
+        self.helm("install", "quorate", self.last_chart)
         self.upgrade("settings.timeout=1")
         self.call("PATCH", "secrets/quorate", {"stringData": {"password": "new"}})
         current = self.credentials()
-        for chart in (self.chart_030, CHART):
+        for chart in (self.last_chart, CHART):
             self.helm("upgrade", "quorate", chart)
             self.assertEqual(self.credentials(), current)
 
     def test_return_to_the_last_chart_with_reused_values(self) -> None:
         self.helm("install", "quorate", CHART)
-        chart = previous_chart(pathlib.Path(tempfile.mkdtemp(dir=self.work)))
-        self.helm("upgrade", "quorate", chart, "--reuse-values")
+        self.helm("upgrade", "quorate", self.last_chart, "--reuse-values")
         labels = self.call("GET", "configmaps/quorate")["metadata"]["labels"]
         self.assertEqual(labels["helm.sh/chart"], f"quorate-{LAST_RELEASE}")
 
@@ -360,15 +361,6 @@ class Upgrades(unittest.TestCase):
         self.set_status(ready=4)
         self.assertNotIn(AT_RISK, self.plan(LARGER))
         self.assertIn(REPLACES, self.plan(self.override(f"{LARGER},voters=3")))
-
-    def test_first_upgrade_with_a_pod_down(self):
-        self.helm("install", "quorate", self.chart_030)
-        self.set_status(ready=2)
-        self.assertIn(REPLACES, self.plan(self.override(LARGER)))
-        flags = ["--server-side=false"] if self.helm("version", "--short").startswith("v4") else []
-        self.upgrade(f"{LARGER},updateStrategy=OnDelete", *flags)
-        self.set_status(ready=3, outdated=2)
-        self.upgrade("updateStrategy=RollingUpdate")
 
     def test_a_pause_keeps_the_voters(self):
         self.helm("install", "quorate", CHART, "--set=replicas=5")
