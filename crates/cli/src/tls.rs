@@ -14,7 +14,8 @@ pub(crate) struct TlsArgs {
     /// Use TLS. Implied by rediss:// and https:// addresses.
     #[arg(long, global = true)]
     pub(crate) tls: bool,
-    /// PEM file with the CA certificates to trust. Defaults to the system's trust store.
+    /// PEM file with the CA certificates to trust. Defaults to SSL_CERT_FILE and SSL_CERT_DIR, or else the system's
+    /// trust store.
     #[arg(long, global = true, value_name = "FILE", env = "QUORATE_CACERT")]
     cacert: Option<PathBuf>,
     /// PEM client certificate, for servers that require one.

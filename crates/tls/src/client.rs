@@ -2,11 +2,11 @@
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::client::{WantsClientCert, WebPkiServerVerifier};
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, ConfigBuilder, RootCertStore, StreamOwned, WantsVerifier};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
@@ -16,14 +16,10 @@ use crate::pin::PinVerifier;
 use crate::self_signed::SelfSignedVerifier;
 use crate::{Error, Files, Pin, Stream, explain, files, select_provider};
 
-/// The usual paths of the system's CA bundle.
-const SYSTEM_CAS: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
-
 /// The trusted CAs and the client certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientOptions {
-    /// The file of trusted CAs; `None` uses the system's.
+    /// The file of trusted CAs; `None` uses the system's, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
     pub ca: Option<PathBuf>,
     /// The client certificate and its key.
     pub certificate: Option<(PathBuf, PathBuf)>,
@@ -43,9 +39,6 @@ impl ClientOptions {
     /// # Errors
     /// They cannot be used.
     pub fn material(&self) -> Result<ClientMaterial, Error> {
-        let der = |path: &Path| -> Result<Vec<Vec<u8>>, Error> {
-            Ok(files::certs(path)?.iter().map(|cert| cert.to_vec()).collect())
-        };
         let certificate = match &self.certificate {
             None => None,
             Some((cert, key)) => {
@@ -58,11 +51,8 @@ impl ClientOptions {
                 Some((certified.cert.iter().map(|cert| cert.to_vec()).collect(), files::key_pem(key)?))
             }
         };
-        Ok(ClientMaterial { roots: der(&self.trusted()?)?, certificate })
-    }
-
-    fn trusted(&self) -> Result<PathBuf, Error> {
-        self.ca.clone().map_or_else(system_cas, Ok)
+        let roots = self.ca.as_deref().map_or_else(system_cas, files::certs)?;
+        Ok(ClientMaterial { roots: roots.iter().map(|cert| cert.to_vec()).collect(), certificate })
     }
 }
 
@@ -92,7 +82,7 @@ impl Client {
     /// # Errors
     /// They cannot be used.
     pub fn load(options: &ClientOptions) -> Result<Client, Error> {
-        let roots = files::roots(&options.trusted()?)?;
+        let roots = options.ca.as_deref().map_or_else(system_roots, files::roots)?;
         Client::finish(builder()?.with_root_certificates(roots), options)
     }
 
@@ -181,11 +171,22 @@ fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Error> {
         .map_err(|error| Error::Together(error.to_string()))
 }
 
-fn system_cas() -> Result<PathBuf, Error> {
-    let found = SYSTEM_CAS.iter().map(Path::new).find(|path| path.exists()).map(Path::to_owned);
-    found.ok_or_else(|| {
-        Error::Together("no trusted CA certificates found on this system; specify a CA file".to_owned())
-    })
+/// Returns the system's CAs; at least one. An unreadable file among many is no error.
+fn system_cas() -> Result<Vec<CertificateDer<'static>>, Error> {
+    let found = rustls_native_certs::load_native_certs();
+    if found.certs.is_empty() {
+        let cause = found.errors.first().map_or_else(String::new, |error| format!(" ({error})"));
+        return Err(Error::Together(format!(
+            "no trusted CA certificates found on this system{cause}; specify a CA file"
+        )));
+    }
+    Ok(found.certs)
+}
+
+fn system_roots() -> Result<RootCertStore, Error> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(system_cas()?);
+    Ok(roots)
 }
 
 /// The name that a certificate must have.

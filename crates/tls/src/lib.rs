@@ -10,7 +10,7 @@
 //! The server reads its other files with [`read_text`] too.
 //!
 //! Invariants:
-//! - Only `files` reads files. If a reload fails, the previous configuration stays in use.
+//! - Only `files` reads files, except the system's CAs. If a reload fails, the previous configuration stays in use.
 //! - A key's contents appear in no error, log line or `Debug` output.
 //! - Only TLS 1.2 and 1.3 are supported, with rustls' default cipher suites.
 

@@ -1,11 +1,12 @@
 //! Error messages of the binary: one line that says what failed, on what and why, with each cause once.
 
 use std::net::TcpListener;
+use std::path::Path;
 
 use quorate_testkit::process::free_ports;
-use quorate_testkit::{Authority, Valid, fixed_server};
+use quorate_testkit::{Authority, Outcome, Valid, fixed_server};
 
-use crate::{Fake, run_quorate, serve_with};
+use crate::{Fake, quorate, run_quorate, serve_with};
 
 /// Runs a command that must fail, and returns its single error line.
 fn error_line(line: &str, code: i32) -> String {
@@ -117,6 +118,33 @@ fn untrusted_certificate_gets_a_hint() {
         (line, 4, &["cannot reach https://127.0.0.1:", "not signed by a trusted CA", "--cacert"]),
         (plainly, 4, &["requires TLS: use https://"]),
     ]);
+}
+
+#[test]
+fn the_environment_selects_the_cas_of_the_system() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (ours, cas) = (Authority::new("ours"), dir.path().join("cas"));
+    std::fs::create_dir(&cas).expect("creates");
+    let (ca, foreign) = (ours.write(&cas, "ca"), Authority::new("foreign").write(dir.path(), "foreign"));
+    let (cert, key) = ours.issue(dir.path(), "node", &["127.0.0.1"], Valid::Now);
+    let served = serve_with(Fake::default(), Some(quorate_tls::Files { cert, key, ca: None }));
+    let run = |line: &str, variable: &str, path: &Path| {
+        Outcome::of(quorate(line).env_remove("SSL_CERT_FILE").env_remove("SSL_CERT_DIR").env(variable, path))
+    };
+    // The admin client and the RESP client load their CAs separately.
+    let status = format!("cluster status --url https://{}", served.address);
+    let export =
+        format!("export {} --from rediss://{}", dir.path().join("out.rdb").display(), served.address);
+    for line in [&status, &export] {
+        run(line, "SSL_CERT_FILE", &foreign).expect(4, "not signed by a trusted CA");
+        let missing = run(line, "SSL_CERT_FILE", &dir.path().join("missing.crt"));
+        assert!(missing.code == 2 && missing.err.contains("missing.crt"), "{line}: {}", missing.err);
+        for (variable, path) in [("SSL_CERT_FILE", &ca), ("SSL_CERT_DIR", &cas)] {
+            let trusted = run(line, variable, path);
+            assert!(!trusted.err.contains("certificate"), "{line} with {variable}: {}", trusted.err);
+        }
+    }
+    assert_eq!(run(&status, "SSL_CERT_FILE", &ca).code, 0);
 }
 
 #[test]
