@@ -539,6 +539,5 @@ fn new_identity(
 /// Returns a path as a word of a shell command.
 pub(super) fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
-    let is_plain = text.chars().all(|char| char.is_alphanumeric() || "/._-:".contains(char));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    shlex::try_quote(&text).expect("an argument holds no NUL").into_owned()
 }
