@@ -7,6 +7,8 @@ use std::process::Command;
 
 use crate::account::{Account, SERVICE_USER};
 use crate::exit::Failure;
+use procfs_core::FromRead;
+use procfs_core::process::Status;
 
 /// What systemd knows about the service.
 #[derive(Debug, PartialEq, Eq)]
@@ -61,17 +63,12 @@ impl Unit {
 
 fn of_running_node(data_dir: &Path) -> Option<Account> {
     let pid = quorate_server::doctor::lock_holder(data_dir)?;
-    parse_process_status(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?)
+    Status::from_file(format!("/proc/{pid}/status")).ok().map(of_process)
 }
 
-fn parse_process_status(text: &str) -> Option<Account> {
-    let ids = |name| {
-        let line = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
-        line.split_whitespace().filter_map(|id| id.parse::<u32>().ok())
-    };
-    // The second id is the effective one.
-    let (uid, gid) = (ids("Uid:").nth(1)?, ids("Gid:").nth(1)?);
-    Some(Account { name: uid.to_string(), uid, groups: [gid].into_iter().chain(ids("Groups:")).collect() })
+fn of_process(status: Status) -> Account {
+    let groups = [status.egid].into_iter().chain(status.groups).collect();
+    Account { name: status.euid.to_string(), uid: status.euid, groups }
 }
 
 fn owner(data_dir: &Path, has_unit: bool) -> Option<Account> {
@@ -107,7 +104,9 @@ mod tests {
 
     #[test]
     fn a_running_node_has_its_effective_ids() {
-        let account = parse_process_status("Uid:\t0\t5\t5\t5\nGid:\t0\t6\t6\t6\nGroups:\t7 8 \n").unwrap();
+        let mut status = Status::from_file("/proc/self/status").unwrap();
+        (status.euid, status.egid, status.groups) = (5, 6, vec![7, 8]);
+        let account = of_process(status);
         assert_eq!((account.uid, account.groups), (5, vec![6, 7, 8]));
     }
 

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use procfs_core::{FromRead, ProcessCGroups};
+
 /// The process's cgroup and its ancestors, for one controller.
 pub(super) struct Hierarchy {
     pub(super) is_v1: bool,
@@ -13,21 +15,15 @@ pub(super) struct Hierarchy {
 impl Hierarchy {
     /// `groups` is the text of [`own_groups`].
     pub(super) fn of(groups: &str, controller: &str) -> Hierarchy {
-        let mut found = None;
-        for line in groups.lines() {
-            let mut parts = line.splitn(3, ':').skip(1);
-            match (parts.next(), parts.next()) {
-                (Some(""), Some(path)) => found = found.or(Some(("", path))),
-                (Some(controllers), Some(path)) if controllers.split(',').any(|one| one == controller) => {
-                    found = Some((controller, path));
-                }
-                _ => {}
-            }
-        }
-        let Some((root, path)) = found else { return Hierarchy { is_v1: false, directories: Vec::new() } };
-        let own = Path::new(root).join(path.trim_start_matches('/'));
+        let groups = ProcessCGroups::from_read(groups.as_bytes()).map(|groups| groups.0).unwrap_or_default();
+        let v1 = groups.iter().find(|group| group.controllers.iter().any(|one| one == controller));
+        let Some(group) = v1.or_else(|| groups.iter().find(|group| group.controllers.is_empty())) else {
+            return Hierarchy { is_v1: false, directories: Vec::new() };
+        };
+        let root = v1.map_or("", |_| controller);
+        let own = Path::new(root).join(group.pathname.trim_start_matches('/'));
         let directories = own.ancestors().take_while(|group| group.starts_with(root)).map(Path::to_owned);
-        Hierarchy { is_v1: !root.is_empty(), directories: directories.collect() }
+        Hierarchy { is_v1: v1.is_some(), directories: directories.collect() }
     }
 }
 

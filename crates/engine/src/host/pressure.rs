@@ -7,17 +7,14 @@ use super::cgroup::{self, Hierarchy};
 use super::process;
 use crate::metrics::HostPressure;
 
-/// The place of `majflt` in `/proc/self/stat`, counted from the field after the name.
-const MAJOR_FAULTS_PLACE: usize = 9;
-
 pub(crate) fn measure() -> HostPressure {
-    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let (throttled_periods, cpu_periods) = throttling(&cgroup::own_groups(), cgroup::read);
     HostPressure {
         cpu_periods,
         throttled_periods,
-        swapped_bytes: process::kilobyte_field(&read("/proc/self/status"), "VmSwap:").unwrap_or(0),
-        major_faults: process::stat_field(&read("/proc/self/stat"), MAJOR_FAULTS_PLACE),
+        swapped_bytes: process::kilobyte_field(&status, "VmSwap:").unwrap_or(0),
+        major_faults: process::own_stat().map_or(0, |stat| stat.majflt),
     }
 }
 
@@ -52,11 +49,5 @@ mod tests {
         assert_eq!(throttling("0::/pod/node\n", read), (70, 80));
         assert_eq!(throttling("3:cpuset:/pod\n2:cpu,cpuacct:/outside\n0::/pod\n", read), (20, 30));
         assert_eq!(throttling("", read), (0, 0));
-    }
-
-    #[test]
-    fn major_faults_are_the_twelfth_field() {
-        let stat = "7 (a) b) S 1 7 7 0 -1 4194560 900 0 31 0 250 50 3 4 20 0 1 0 1 1 1";
-        assert_eq!(process::stat_field(stat, MAJOR_FAULTS_PLACE), 31);
     }
 }

@@ -4,6 +4,9 @@ use std::fs;
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
+
 use super::recent::Recent;
 
 /// `USER_HZ`, the unit of `/proc/self/stat`. It is fixed on all common platforms.
@@ -18,6 +21,18 @@ pub(crate) struct CpuTime {
     pub(crate) children_system: u64,
 }
 
+impl From<Stat> for CpuTime {
+    fn from(stat: Stat) -> CpuTime {
+        let micros = |ticks: u64| ticks * (1_000_000 / TICKS_PER_SECOND);
+        CpuTime {
+            user: micros(stat.utime),
+            system: micros(stat.stime),
+            children_user: micros(stat.cutime.unsigned_abs()),
+            children_system: micros(stat.cstime.unsigned_abs()),
+        }
+    }
+}
+
 /// Resident memory of the process in bytes.
 pub(crate) fn resident_bytes() -> u64 {
     // Not `statm`, which counts pages: those of some arm64 and powerpc kernels have 16 or 64 KiB.
@@ -25,6 +40,9 @@ pub(crate) fn resident_bytes() -> u64 {
 }
 
 /// Returns the bytes of a line such as `MemTotal:  1000 kB`.
+///
+/// procfs rejects `meminfo` and `status` as a whole if one of the usual lines is missing, as in the sandbox gVisor. The
+/// node would then run without a memory limit.
 pub(super) fn kilobyte_field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.trim().trim_end_matches("kB").trim().parse::<u64>().ok()?.checked_mul(1024)
@@ -39,7 +57,7 @@ pub(crate) fn machine_bytes() -> u64 {
 }
 
 pub(crate) fn cpu_time() -> CpuTime {
-    parse_cpu_time(&fs::read_to_string("/proc/self/stat").unwrap_or_default())
+    own_stat().map(CpuTime::from).unwrap_or_default()
 }
 
 /// Returns the recent CPU times of the process and of its main thread.
@@ -47,20 +65,12 @@ pub(crate) fn recent_cpu_times() -> (CpuTime, CpuTime) {
     static TIMES: Recent<(CpuTime, CpuTime)> = Recent::new();
     TIMES.get(Instant::now(), || {
         let stat = format!("/proc/self/task/{}/stat", std::process::id());
-        (cpu_time(), parse_cpu_time(&fs::read_to_string(stat).unwrap_or_default()))
+        (cpu_time(), Stat::from_file(stat).map(CpuTime::from).unwrap_or_default())
     })
 }
 
-/// Returns a number of `/proc/self/stat`. Place 0 is the field after the name.
-pub(super) fn stat_field(stat: &str, place: usize) -> u64 {
-    // The name in parentheses may hold anything, spaces and parentheses included.
-    let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
-    fields.split_ascii_whitespace().nth(place).and_then(|field| field.parse().ok()).unwrap_or(0)
-}
-
-fn parse_cpu_time(stat: &str) -> CpuTime {
-    let micros = |place| stat_field(stat, place) * (1_000_000 / TICKS_PER_SECOND);
-    CpuTime { user: micros(11), system: micros(12), children_user: micros(13), children_system: micros(14) }
+pub(super) fn own_stat() -> Option<Stat> {
+    Stat::from_file("/proc/self/stat").ok()
 }
 
 /// The operating system, as `uname -srm` prints it.
@@ -90,11 +100,11 @@ mod tests {
     }
 
     #[test]
-    fn cpu_time_is_parsed_after_any_process_name() {
-        let stat = "7 (a) b) S 1 7 7 0 -1 4194560 9 0 0 0 250 50 3 4 20 0 1 0 1 1 1";
+    fn cpu_time_is_converted_from_ticks() {
+        let mut stat = own_stat().expect("Linux");
+        (stat.utime, stat.stime, stat.cutime, stat.cstime) = (250, 50, 3, 4);
         let expected =
             CpuTime { user: 2_500_000, system: 500_000, children_user: 30_000, children_system: 40_000 };
-        assert_eq!(parse_cpu_time(stat), expected);
-        assert_eq!(parse_cpu_time(""), CpuTime::default());
+        assert_eq!(CpuTime::from(stat), expected);
     }
 }

@@ -5,16 +5,15 @@
 //!
 //! Invariant: every doubt yields [`Owner::Unknown`], which has no privileges.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::fs;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::net::TcpStream;
 use tokio::sync::{OnceCell, Semaphore};
 
-/// An IPv6 socket can connect to an IPv4 address, so the two ends may be in different tables.
-const TABLES: [&str; 2] = ["/proc/self/net/tcp", "/proc/self/net/tcp6"];
+use crate::tcp_table;
+
 /// The kernel can skip a row if other sockets close while a table is read.
 const ATTEMPTS_MAX: usize = 3;
 /// The kernel's default for `overflowuid`.
@@ -83,9 +82,12 @@ struct Socket {
 }
 
 fn sockets() -> impl Iterator<Item = Socket> {
-    let tables = TABLES.into_iter().filter_map(|path| File::open(path).ok());
-    let lines = tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
-    lines.filter_map(|line| parse_row(&line))
+    tcp_table::sockets().map(|row| Socket {
+        local: canonical(row.local_address),
+        remote: canonical(row.remote_address),
+        uid: row.uid,
+        inode: row.inode,
+    })
 }
 
 /// The uid of the socket at `client`, if it is connected to the accepted socket with this inode.
@@ -131,32 +133,6 @@ fn unmapped_uid() -> Option<u32> {
         let configured = fs::read_to_string("/proc/sys/kernel/overflowuid").ok();
         configured.and_then(|text| text.trim().parse().ok()).unwrap_or(OVERFLOW_UID)
     })
-}
-
-/// Parses `sl local remote st tx:rx tr:when retrnsmt uid timeout inode …`; see `proc_net(5)`.
-fn parse_row(line: &str) -> Option<Socket> {
-    let mut fields = line.split_ascii_whitespace();
-    Some(Socket {
-        local: parse_address(fields.nth(1)?)?,
-        remote: parse_address(fields.next()?)?,
-        uid: fields.nth(4)?.parse().ok()?,
-        inode: fields.nth(1)?.parse().ok()?,
-    })
-}
-
-/// The kernel prints an address as 32-bit words in host byte order.
-fn parse_address(text: &str) -> Option<SocketAddr> {
-    let (host, port) = text.split_once(':')?;
-    let word = |at: usize| u32::from_str_radix(host.get(at * 8..at * 8 + 8)?, 16).ok().map(u32::to_ne_bytes);
-    let ip = match host.len() {
-        8 => IpAddr::V4(Ipv4Addr::from(word(0)?)),
-        32 => {
-            let octets: [u8; 16] = [word(0)?, word(1)?, word(2)?, word(3)?].as_flattened().try_into().ok()?;
-            IpAddr::V6(Ipv6Addr::from(octets))
-        }
-        _ => return None,
-    };
-    Some(canonical(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?)))
 }
 
 fn canonical(address: SocketAddr) -> SocketAddr {
@@ -219,18 +195,5 @@ mod tests {
         assert_eq!(classify(65534, 65534, None), Owner::Trusted(65534));
         assert_eq!(classify(0, 999, Some(65534)), Owner::Trusted(0));
         assert_eq!(classify(1000, 999, None), Owner::Other(1000));
-    }
-
-    #[test]
-    fn fuzzing_any_row() {
-        fn parses(line: &[u8]) -> bool {
-            std::str::from_utf8(line).ok().and_then(parse_row).is_some()
-        }
-        let rest = "01 00000000:00000000 00:00000000 00000000  1000 0 293 1";
-        let valid = ["0100007F", "0000000000000000FFFF00000100007F"]
-            .map(|host| format!("  0: {host}:C350 {host}:20BB {rest}").into_bytes());
-        quorate_fuzzing::Parser::new("server-socket-row", parses, valid.into())
-            .words([":", "\u{e9}"])
-            .fuzz(2000);
     }
 }

@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use procfs_core::{FromRead, Locks};
 use quorate_engine::metrics::Histogram;
 
 use super::finding;
@@ -79,13 +80,11 @@ pub fn lock_holder(data_dir: &Path) -> Option<u32> {
     holds_lock(&fs::read_to_string("/proc/locks").ok()?, pid, inode).then_some(pid)
 }
 
-/// Searches lines such as `1: FLOCK ADVISORY WRITE 4711 fd:01:1234 0 EOF`.
+/// Parses each line alone, so that an unusual lock of another process cannot hide the node's.
 fn holds_lock(locks: &str, pid: u32, inode: u64) -> bool {
-    let (pid, inode) = (pid.to_string(), format!(":{inode}"));
-    locks.lines().any(|line| {
-        let mut fields = line.split_whitespace().skip(4);
-        fields.next() == Some(pid.as_str()) && fields.next().is_some_and(|file| file.ends_with(&inode))
-    })
+    let mut locks =
+        locks.lines().flat_map(|line| Locks::from_read(line.as_bytes())).flat_map(|locks| locks.0);
+    locks.any(|lock| (lock.pid, lock.inode) == (Some(pid.cast_signed()), inode))
 }
 
 struct Measurement {
@@ -158,8 +157,8 @@ mod tests {
 
     #[test]
     fn a_lock_is_held_only_by_that_process_on_that_file() {
-        let locks =
-            "1: POSIX  ADVISORY  WRITE 7 00:19:55 0 EOF\n2: FLOCK  ADVISORY  WRITE 4711 fd:01:1234 0 EOF\n";
+        let locks = "1: POSIX  ADVISORY  WRITE 7 00:19:55 0 EOF\n2: POSIX  *NOINODE* WRITE 8 <none>:0 0 EOF\n\
+             3: FLOCK  ADVISORY  WRITE 4711 fd:01:1234 0 EOF\n";
         let held = [(4711, 1234), (4711, 234), (7, 1234), (471, 1234)]
             .map(|(pid, inode)| holds_lock(locks, pid, inode));
         assert_eq!(held, [true, false, false, false]);

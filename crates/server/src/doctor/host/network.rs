@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use procfs_core::net::TcpState;
 use quorate_engine::metrics::Histogram;
 use quorate_engine::{Unbound, listen_at};
 use tokio::net::{TcpSocket, lookup_host};
@@ -20,7 +21,7 @@ use crate::doctor::observer::{failed_lookup, slow_lookup};
 use crate::doctor::report::{Finding, Severity};
 use crate::doctor::rules::{self, text};
 use crate::doctor::table::{Kind, LOOKUP_TIMEOUT};
-use crate::{ServeOptions, multi_listener};
+use crate::{ServeOptions, multi_listener, tcp_table};
 
 /// How long the check waits for a name, and for a connection.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,23 +53,14 @@ pub(super) async fn ports(options: &ServeOptions, own_ports: &[u16]) -> Vec<Find
 
 /// Returns the TCP ports that a process listens on, if the system reveals them.
 pub(super) fn ports_of(pid: u32) -> Option<Vec<u16>> {
-    const LISTENING: &str = "0A";
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?;
     let files: Vec<_> = descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok()).collect();
-    let tables =
-        ["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/net/{table}")).unwrap_or_default());
-    let port = |line: &str| {
-        let [_, local, _, LISTENING, _, _, _, _, _, inode, ..] =
-            line.split_whitespace().collect::<Vec<_>>()[..]
-        else {
-            return None;
-        };
-        let is_own = files.iter().any(|file| file.as_os_str() == format!("socket:[{inode}]").as_str());
-        u16::from_str_radix(local.rsplit_once(':')?.1, 16).ok().filter(|_| is_own)
-    };
+    let is_own =
+        |inode: u64| files.iter().any(|file| file.as_os_str() == format!("socket:[{inode}]").as_str());
+    let listening = tcp_table::sockets().filter(|row| row.state == TcpState::Listen && is_own(row.inode));
+    let ports = Vec::from_iter(listening.map(|row| row.local_address.port()));
     // Every node has a peer port, so a process without any is in another namespace.
-    Some(tables.iter().flat_map(|table| table.lines()).filter_map(port).collect::<Vec<_>>())
-        .filter(|ports| !ports.is_empty())
+    (!ports.is_empty()).then_some(ports)
 }
 
 fn check_socket_path(path: &Path) -> io::Result<()> {
