@@ -7,12 +7,14 @@ use std::io::{IsTerminal, Write};
 use std::sync::mpsc;
 use std::time::Duration;
 
-pub(crate) use quorate_replay::CLEAR_LINE;
 use quorate_settings::printable;
+
+/// Returns to the start of the line and clears it. The status line of `quorate dev` begins with this.
+pub(crate) const CLEAR_LINE: &str = "\r\x1b[K";
 
 const FINAL_ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Escapes all control characters except those that begin a progress line.
+/// Escapes all control characters except those that begin a status line.
 pub(crate) fn escaped(text: &str) -> String {
     let start = if text.starts_with(CLEAR_LINE) { CLEAR_LINE } else { "" };
     format!("{start}{}", printable(&text[start.len()..]))
@@ -40,7 +42,7 @@ pub(crate) fn line(line: &str) {
 
 /// Writes to standard error. A failed write affects neither the command nor its exit status.
 pub(crate) fn note(text: &str) {
-    let _ = std::io::stderr().lock().write_all(escaped(text).as_bytes());
+    let _ = std::io::stderr().lock().write_all(printable(text).as_bytes());
 }
 
 /// Warns a user at a terminal that this is a debug build, whose speed is not representative.
@@ -68,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_progress_line_keeps_its_control_characters() {
+    fn only_a_status_line_keeps_its_control_characters() {
         assert_eq!(escaped("\r\x1b[Kkey \x1b]0;a\x07"), "\r\x1b[Kkey \\u001b]0;a\\u0007");
         assert_eq!(escaped("a\r\x1b[K\n"), "a\\u000d\\u001b[K\n");
     }

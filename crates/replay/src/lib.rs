@@ -28,7 +28,7 @@ pub use self::driver::{
 pub use self::failure::{Code, Failure, in_one_line};
 pub use self::flush::{Flush, for_each_flush, no_flush};
 pub use self::moment::{InvalidMoment, Moment, Time, format_time};
-pub use self::progress::{CLEAR_LINE, Progress, ProgressStyle};
+pub use self::progress::{Progress, ProgressStyle, StatusLine};
 pub use self::restore_from::RestoreFrom;
 pub use self::source::{Snapshot, Source, Span, Stop};
 pub use self::stage::{Restored, stage_archive, summary};

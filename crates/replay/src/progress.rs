@@ -5,16 +5,25 @@
 
 use std::time::{Duration, Instant};
 
-/// Returns to the start of the line and clears it. A progress line begins with this.
-pub const CLEAR_LINE: &str = "\r\x1b[K";
-
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(250);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A line on a terminal that is updated in place. Dropping it removes the line.
+pub trait StatusLine: Send + Sync {
+    /// Replaces the text. With `share`, which is the work done and the total, it also shows a bar.
+    fn show(&mut self, text: &str, share: Option<(u64, u64)>);
+
+    /// Removes the line, until the next text.
+    fn clear(&mut self);
+
+    /// Leaves the line on the terminal. The next text starts a new one.
+    fn keep(&mut self);
+}
 
 /// How progress is shown.
 pub enum ProgressStyle {
     /// One line that is updated in place.
-    Terminal,
+    Terminal(Box<dyn StatusLine>),
     /// One line per update, each with this prefix.
     Lines(&'static str),
     /// Messages for the log of a starting node.
@@ -27,8 +36,6 @@ pub enum ProgressStyle {
 pub struct Progress {
     style: ProgressStyle,
     write: Box<dyn Fn(&str) + Send + Sync>,
-    /// Whether the terminal shows a progress line.
-    is_shown: bool,
     printed: Instant,
     label: String,
     done: u64,
@@ -37,24 +44,15 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Returns a progress that passes its text to `write`.
+    /// Returns a progress that passes its notes and whole lines to `write`.
     pub fn new(style: ProgressStyle, write: impl Fn(&str) + Send + Sync + 'static) -> Progress {
         let printed = Instant::now();
-        Progress {
-            style,
-            write: Box::new(write),
-            is_shown: false,
-            printed,
-            label: String::new(),
-            done: 0,
-            total: 0,
-            unit: "",
-        }
+        Progress { style, write: Box::new(write), printed, label: String::new(), done: 0, total: 0, unit: "" }
     }
 
     /// Returns whether the line is updated in place.
     pub fn is_terminal(&self) -> bool {
-        matches!(self.style, ProgressStyle::Terminal)
+        matches!(self.style, ProgressStyle::Terminal(_))
     }
 
     /// Shows a phase that has no measure of progress.
@@ -78,15 +76,20 @@ impl Progress {
     pub fn set(&mut self, done: u64) {
         self.done = done;
         if self.printed.elapsed() >= if self.is_terminal() { TERMINAL_INTERVAL } else { LOG_INTERVAL } {
-            self.show(&self.line());
+            self.show_with_bar(&self.line(), (self.total > 0).then_some((done, self.total)));
         }
     }
 
     /// Shows a line now, for a caller that has its own text and pace.
     pub fn show(&mut self, line: &str) {
-        (self.printed, self.is_shown) = (Instant::now(), self.is_terminal());
-        match &self.style {
-            ProgressStyle::Terminal => (self.write)(&format!("{CLEAR_LINE}{line}")),
+        self.show_with_bar(line, None);
+    }
+
+    /// Like [`Progress::show`]. A terminal also gets a bar for `share`: the work done and the total.
+    pub fn show_with_bar(&mut self, line: &str, share: Option<(u64, u64)>) {
+        self.printed = Instant::now();
+        match &mut self.style {
+            ProgressStyle::Terminal(status) => status.show(line, share),
             ProgressStyle::Lines(prefix) => (self.write)(&format!("{prefix}{line}\n")),
             ProgressStyle::Log => (self.write)(&format!("restore: {line}")),
             ProgressStyle::Quiet => {}
@@ -104,15 +107,15 @@ impl Progress {
 
     /// Removes the progress line. Call it before printing anything else.
     pub fn clear(&mut self) {
-        if std::mem::take(&mut self.is_shown) {
-            (self.write)(CLEAR_LINE);
+        if let ProgressStyle::Terminal(status) = &mut self.style {
+            status.clear();
         }
     }
 
     /// Ends the progress line, so that it stays on the terminal.
     pub fn keep(&mut self) {
-        if std::mem::take(&mut self.is_shown) {
-            (self.write)("\n");
+        if let ProgressStyle::Terminal(status) = &mut self.style {
+            status.keep();
         }
     }
 
@@ -122,12 +125,6 @@ impl Progress {
             Some(percent) => format!("{label}: {percent} % of {total} {unit}"),
             None => format!("{label}: {done} {unit}"),
         }
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        self.clear();
     }
 }
 

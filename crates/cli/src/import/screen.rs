@@ -18,7 +18,6 @@ use crate::serve::stop_on_signals;
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
-const BAR_WIDTH: usize = 24;
 
 /// Shows the progress of an import or export.
 pub(crate) struct Screen {
@@ -120,15 +119,10 @@ impl Screen {
             output::line(&event.to_string());
             return;
         }
-        let mut line = String::new();
-        if let Some(total) =
-            progress.bytes_total.filter(|total| *total > 0 && progress.stage != Stage::Follow)
-        {
-            let done = (progress.bytes as f64 / total as f64).min(1.0);
-            let full = (done * BAR_WIDTH as f64) as usize;
-            line +=
-                &format!("[{}{}] {:3.0} % ", "#".repeat(full), "-".repeat(BAR_WIDTH - full), done * 100.0);
-        }
+        let total = progress.bytes_total.filter(|total| *total > 0 && progress.stage != Stage::Follow);
+        let share = total.map(|total| (progress.bytes.min(total), total));
+        let percent = |(done, total): (u64, u64)| format!("{:3.0} % ", done as f64 / total as f64 * 100.0);
+        let mut line = share.map(percent).unwrap_or_default();
         line += &match progress.stage {
             Stage::Load => format!(
                 "{} keys, {} commands, {} ({} keys/s, {}/s)",
@@ -148,7 +142,7 @@ impl Screen {
             Stage::Save => "waiting for the target to save the data".to_owned(),
             Stage::Compare => format!("verifying: {} keys ({keys} keys/s)", progress.keys),
         };
-        self.display.show(&line);
+        self.display.show_with_bar(&line, share);
     }
 }
 
