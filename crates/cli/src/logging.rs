@@ -4,6 +4,9 @@
 //! bounded queue that a dedicated thread writes. A line that does not fit or cannot be written is dropped and counted,
 //! and a warning reports the count once writes succeed again.
 //!
+//! `tracing-appender` cannot replace the queue. If it is full at exit, that crate's guard prints to standard output,
+//! which blocks or panics when both streams go to the stalled reader. It also bounds lines instead of bytes.
+//!
 //! `log-level` sets the initial filter, and clients can change it: see [`Level`].
 //!
 //! Invariant: logging never waits for a write, and never panics because one fails.
