@@ -3,6 +3,8 @@
 //! A cursor is a position in hash order, so it stays valid on every node, after any change and across a failover.
 //! `COUNT` bounds the work of a call, regardless of how many elements pass `MATCH` and `TYPE`.
 
+use std::fmt::NumBuffer;
+
 use quorate_keyspace::CursorFormat;
 use quorate_resp::{Deferred, Reply, parse_u64};
 
@@ -115,7 +117,7 @@ impl ScanReply {
     pub(crate) fn finish(mut self, next: u64, reply: &mut Reply) {
         self.elements.finish_array(self.header, self.count);
         reply.array(2);
-        reply.bulk(itoa::Buffer::new().format(next).as_bytes());
+        reply.bulk(next.format_into(&mut NumBuffer::new()).as_bytes());
         reply.append(&self.elements);
     }
 }

@@ -1,8 +1,6 @@
 //! A stored collection element: bytes, or an integer in place of its decimal text.
 
-use std::fmt;
-
-use itoa::Buffer;
+use std::fmt::{self, NumBuffer};
 
 use crate::Blob;
 use crate::packed::is_same;
@@ -29,24 +27,24 @@ impl<'a> Item<'a> {
 
     /// Its text, rendered into `digits` if need be.
     #[inline]
-    pub fn text<'b>(self, digits: &'b mut Buffer) -> &'b [u8]
+    pub fn text<'b>(self, digits: &'b mut NumBuffer<i64>) -> &'b [u8]
     where
         'a: 'b,
     {
         match self {
-            Item::Int(number) => digits.format(number).as_bytes(),
+            Item::Int(number) => number.format_into(digits).as_bytes(),
             Item::Bytes(bytes) => bytes,
         }
     }
 
     /// Calls `f` with its text, without any allocation.
     pub fn with_text<T>(self, f: impl FnOnce(&[u8]) -> T) -> T {
-        f(self.text(&mut Buffer::new()))
+        f(self.text(&mut NumBuffer::new()))
     }
 
     /// Returns its text as an owned value.
     pub fn to_blob(self) -> Blob {
-        Blob::new(self.text(&mut Buffer::new()))
+        Blob::new(self.text(&mut NumBuffer::new()))
     }
 
     /// Returns the integer, if the text is the canonical form of one.
@@ -60,7 +58,7 @@ impl<'a> Item<'a> {
 
     /// Whether this is its text.
     pub fn is(self, text: &[u8]) -> bool {
-        self.text(&mut Buffer::new()) == text
+        self.text(&mut NumBuffer::new()) == text
     }
 }
 
@@ -81,6 +79,6 @@ impl Eq for Item<'_> {}
 
 impl fmt::Debug for Item<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}\"", self.text(&mut Buffer::new()).escape_ascii())
+        write!(f, "\"{}\"", self.text(&mut NumBuffer::new()).escape_ascii())
     }
 }

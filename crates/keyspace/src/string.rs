@@ -4,6 +4,7 @@
 //! geometrically, so appending still takes amortised linear time.
 
 use std::borrow::Cow;
+use std::fmt::NumBuffer;
 use std::sync::Arc;
 
 use crate::{Blob, size_class};
@@ -65,7 +66,9 @@ impl StringValue {
     /// The content: borrowed, or up to 20 bytes of text rendered from a number.
     pub fn bytes(&self) -> Cow<'_, [u8]> {
         match self {
-            StringValue::Int(number) => Cow::Owned(itoa::Buffer::new().format(*number).as_bytes().to_vec()),
+            StringValue::Int(number) => {
+                Cow::Owned(number.format_into(&mut NumBuffer::new()).as_bytes().to_vec())
+            }
             StringValue::Bytes(blob) => Cow::Borrowed(blob),
             StringValue::Raw(buffer) => Cow::Borrowed(buffer),
         }
@@ -74,7 +77,7 @@ impl StringValue {
     /// Calls `f` with the content, without any allocation.
     pub fn with_bytes<T>(&self, f: impl FnOnce(&[u8]) -> T) -> T {
         match self {
-            StringValue::Int(number) => f(itoa::Buffer::new().format(*number).as_bytes()),
+            StringValue::Int(number) => f(number.format_into(&mut NumBuffer::new()).as_bytes()),
             StringValue::Bytes(blob) => f(blob),
             StringValue::Raw(buffer) => f(buffer),
         }
@@ -83,7 +86,7 @@ impl StringValue {
     /// Length of the content in bytes (STRLEN).
     pub fn len(&self) -> usize {
         match self {
-            StringValue::Int(number) => itoa::Buffer::new().format(*number).len(),
+            StringValue::Int(number) => number.format_into(&mut NumBuffer::new()).len(),
             StringValue::Bytes(blob) => blob.len(),
             StringValue::Raw(buffer) => buffer.len(),
         }
@@ -157,7 +160,9 @@ impl StringValue {
         if !matches!(self, StringValue::Raw(_)) {
             let old = std::mem::replace(self, StringValue::Int(0));
             *self = StringValue::Raw(match old {
-                StringValue::Int(number) => Arc::new(itoa::Buffer::new().format(number).as_bytes().to_vec()),
+                StringValue::Int(number) => {
+                    Arc::new(number.format_into(&mut NumBuffer::new()).as_bytes().to_vec())
+                }
                 StringValue::Bytes(blob) => blob.into_buffer(),
                 StringValue::Raw(buffer) => buffer,
             });

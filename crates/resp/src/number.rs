@@ -3,7 +3,7 @@
 //! The results are the same on every platform: nothing here uses the locale or the C library. The long double
 //! arithmetic of `INCRBYFLOAT` is in `commands`.
 
-use std::fmt::Write as _;
+use std::fmt::{NumBuffer, Write as _};
 use std::iter::repeat_n;
 
 use smallvec::SmallVec;
@@ -15,7 +15,7 @@ pub type NumberText = SmallVec<u8, 32>;
 
 /// An integer in decimal.
 pub fn format_integer(value: i64) -> NumberText {
-    NumberText::from(itoa::Buffer::new().format(value).as_bytes())
+    NumberText::from(value.format_into(&mut NumBuffer::new()).as_bytes())
 }
 
 /// A double as Redis 7.2 writes it in replies and in `OBJECT`-like texts: `inf`, `-inf`, `nan`, `-0`, integers up to

@@ -1,5 +1,7 @@
 //! `HINCRBY` and `HINCRBYFLOAT`. Both keep the field's expiry.
 
+use std::fmt::NumBuffer;
+
 use quorate_resp::{Reply, parse_i64};
 
 use crate::long_double::LongDouble;
@@ -14,8 +16,8 @@ pub(crate) fn hincrby(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         None => 0,
     };
     let new = old.checked_add(increment).ok_or(Error::IncrementOverflow)?;
-    let mut digits = itoa::Buffer::new();
-    write.set_fields(key, true, [(field, digits.format(new).as_bytes())].into_iter())?;
+    let mut digits = NumBuffer::new();
+    write.set_fields(key, true, [(field, new.format_into(&mut digits).as_bytes())].into_iter())?;
     write.notify(EventClass::Hash, "hincrby", key);
     reply.integer(new);
     Ok(())

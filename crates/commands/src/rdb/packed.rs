@@ -12,6 +12,8 @@
 //!
 //! Numbers are little-endian, but for the lengths in a ziplist. Listpacks are in `quorate-keyspace`.
 
+use std::fmt::NumBuffer;
+
 use quorate_keyspace::redis_listpack;
 
 use super::Error;
@@ -77,7 +79,7 @@ fn ziplist_text(rest: &mut Cursor<'_>, visit: Visit<'_>) -> Result<(), Error> {
         0xf1..=0xfd => i64::from(encoding & 0x0f) - 1,
         _ => return rest.corrupt(),
     };
-    visit(itoa::Buffer::new().format(number).as_bytes())
+    visit(number.format_into(&mut NumBuffer::new()).as_bytes())
 }
 
 /// The fields and values of a zipmap, in turn.
@@ -122,7 +124,7 @@ pub(super) fn intset(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
             return rest.corrupt();
         }
         last = Some(number);
-        visit(itoa::Buffer::new().format(number).as_bytes())?;
+        visit(number.format_into(&mut NumBuffer::new()).as_bytes())?;
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 //!
 //! A value is a sequence of [`Piece`]s, so that a large one can be written a part at a time: see [`super::Chunks`].
 
+use std::fmt::NumBuffer;
 use std::iter::once;
 
 use quorate_keyspace::{HashValue, Item, StringValue, Value};
@@ -164,8 +165,8 @@ fn integer(number: i64, out: &mut Vec<u8>) {
         out.push(0xc2);
         out.extend(number.to_le_bytes());
     } else {
-        let mut digits = itoa::Buffer::new();
-        let digits = digits.format(number).as_bytes();
+        let mut digits = NumBuffer::new();
+        let digits = number.format_into(&mut digits).as_bytes();
         length(digits.len() as u64, out);
         out.extend_from_slice(digits);
     }

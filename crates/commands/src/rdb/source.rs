@@ -7,6 +7,7 @@
 //!
 //! Input is untrusted. Implementations must bound allocations in [`Source::take`] and [`Source::allow_decompression`].
 
+use std::fmt::NumBuffer;
 use std::ops::Deref;
 
 use super::lzf::decompress;
@@ -100,7 +101,7 @@ pub trait Source {
             }
             Length::Encoded(encoding) => return Err(self.malformed(Malformed::Encoding(encoding))),
         };
-        Ok(itoa::Buffer::new().format(number).as_bytes().to_vec().into())
+        Ok(number.format_into(&mut NumBuffer::new()).as_bytes().to_vec().into())
     }
 
     /// Reads a string's header and returns the size of its encoded body.

@@ -2,6 +2,8 @@
 //!
 //! A missing key is an empty set. Every existing key must hold a set, even if the result does not depend on it.
 
+use std::fmt::NumBuffer;
+
 use quorate_keyspace::{Item, Seed, SetEncoding, SetLimits, SetProbe, SetValue, Value};
 use quorate_resp::Reply;
 
@@ -70,7 +72,7 @@ pub(crate) fn sinterstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
         if sets[0].encoding() != SetEncoding::Intset {
             result = SetValue::with_first(b"", 1, limits, seed);
         }
-        let (mut digits, bytes_max) = (itoa::Buffer::new(), write.state.growth_bytes_max());
+        let (mut digits, bytes_max) = (NumBuffer::new(), write.state.growth_bytes_max());
         intersect(args, &sets, |member| {
             result.insert(member.text(&mut digits), limits, seed) && result.heap_bytes() <= bytes_max
         });
@@ -126,7 +128,7 @@ pub(crate) fn sdiff(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
 pub(crate) fn sdiffstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (limits, seed) = (write.state.settings.set_limits(), write.state.keyspace.seed());
     let sets = operands(&write.as_read(), args.from(2))?;
-    let mut digits = itoa::Buffer::new();
+    let mut digits = NumBuffer::new();
     let mut result = SetValue::new();
     let bytes_max = write.state.growth_bytes_max();
     let mut add = |member: Item<'_>| {
@@ -187,7 +189,7 @@ fn union(
     seed: Seed,
     bytes_max: usize,
 ) -> Result<SetValue, Error> {
-    let mut digits = itoa::Buffer::new();
+    let mut digits = NumBuffer::new();
     let sets = distinct(sets.iter().copied().flatten());
     sets.iter().for_each(|set| charge(args, set, set.len()));
     let mut to = start.cloned().unwrap_or_default();
@@ -227,7 +229,7 @@ fn subtract(args: Args<'_>, sets: &[Option<&SetValue>], visit: impl FnMut(Item<'
 
 /// Removes the members of all sets but the first.
 fn remove_others(args: Args<'_>, mut from: SetValue, sets: &[Option<&SetValue>]) -> SetValue {
-    let mut digits = itoa::Buffer::new();
+    let mut digits = NumBuffer::new();
     for other in distinct(sets[1..].iter().copied().flatten()) {
         charge(args, other, if from.is_empty() { 0 } else { other.len() });
         for member in other.iter() {

@@ -1,5 +1,7 @@
 //! `SSCAN`.
 
+use std::fmt::NumBuffer;
+
 use quorate_resp::Reply;
 
 use crate::scan::{ExtraOption, Options, ScanReply, cursor_format, parse_cursor};
@@ -17,7 +19,7 @@ pub(crate) fn sscan(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
     };
     let options = Options::parse(args, 3, ExtraOption::Nothing)?;
     let mut found = ScanReply::new(reply);
-    let mut digits = itoa::Buffer::new();
+    let mut digits = NumBuffer::new();
     let next = set.scan(cursor, options.count, cursor_format(read), |member| {
         let member = member.text(&mut digits);
         if options.matches(member) {

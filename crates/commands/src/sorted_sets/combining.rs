@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::NumBuffer;
 
 use quorate_keyspace::{Entry, Item, SetValue, SortedSetValue, Value};
 use quorate_resp::{Reply, parse_f64, parse_i64};
@@ -271,7 +272,7 @@ const SET_SCORE: f64 = 1.0;
 fn text_of(member: Item<'_>) -> Cow<'_, [u8]> {
     match member {
         Item::Bytes(bytes) => Cow::Borrowed(bytes),
-        Item::Int(number) => Cow::Owned(itoa::Buffer::new().format(number).as_bytes().to_vec()),
+        Item::Int(number) => Cow::Owned(number.format_into(&mut NumBuffer::new()).as_bytes().to_vec()),
     }
 }
 

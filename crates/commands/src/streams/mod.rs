@@ -18,6 +18,8 @@ pub(crate) mod removal;
 #[cfg(test)]
 mod tests;
 
+use std::fmt::NumBuffer;
+
 use quorate_keyspace::{
     Consumer, Group, Scope, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamValue, Value,
 };
@@ -124,8 +126,8 @@ fn no_group(key: &[u8], group: &[u8], after: &str) -> Error {
 fn write_id(id: StreamId, reply: &mut Reply) {
     // Two numbers of at most 20 digits.
     let mut text = [0; 41];
-    let (mut ms, mut seq) = (itoa::Buffer::new(), itoa::Buffer::new());
-    let (ms, seq) = (ms.format(id.ms).as_bytes(), seq.format(id.seq).as_bytes());
+    let (mut ms, mut seq) = (NumBuffer::new(), NumBuffer::new());
+    let (ms, seq) = (id.ms.format_into(&mut ms).as_bytes(), id.seq.format_into(&mut seq).as_bytes());
     let len = ms.len() + 1 + seq.len();
     text[..ms.len()].copy_from_slice(ms);
     text[ms.len()] = b'-';

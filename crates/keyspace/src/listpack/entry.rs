@@ -15,6 +15,8 @@
 //! Numbers of fixed width are little-endian. Canonical texts of `i64` are numbers, in the shortest
 //! form that holds them; all else is bytes.
 
+use std::fmt::NumBuffer;
+
 use crate::Item;
 use crate::packed::is_same;
 
@@ -179,7 +181,7 @@ pub(super) fn checked_len(data: &[u8]) -> Option<usize> {
     let found = data.get(..len)?;
     // Re-encode and compare. Lookups would miss an integer that is stored too wide or as a string.
     let mut shortest = Vec::with_capacity(len);
-    push(&mut shortest, first(found).0.text(&mut itoa::Buffer::new()));
+    push(&mut shortest, first(found).0.text(&mut NumBuffer::new()));
     (shortest == found).then_some(len)
 }
 

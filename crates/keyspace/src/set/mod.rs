@@ -7,8 +7,9 @@ mod shared;
 #[cfg(test)]
 mod tests;
 
+use std::fmt::NumBuffer;
+
 use intset::{Ints, Intset};
-use itoa::Buffer;
 pub use probe::SetProbe;
 use shared::{Shared, Table};
 
@@ -149,7 +150,7 @@ impl SetValue {
     pub fn contains_item(&self, member: Item<'_>) -> bool {
         match (self.view(), member) {
             (View::Ints(ints), Item::Int(number)) => ints.contains(number),
-            _ => self.contains(member.text(&mut Buffer::new())),
+            _ => self.contains(member.text(&mut NumBuffer::new())),
         }
     }
 

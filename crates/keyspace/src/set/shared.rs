@@ -1,6 +1,6 @@
 //! The mutable encodings of a set. Large sets are stored in them, and small ones use them during a change.
 
-use itoa::Buffer;
+use std::fmt::NumBuffer;
 
 use super::SetLimits;
 use super::intset::{Ints, Intset};
@@ -109,9 +109,11 @@ impl Shared {
 
     /// Visits the members of a compact form.
     fn for_each(&self, mut visit: impl FnMut(&[u8])) {
-        let mut digits = Buffer::new();
+        let mut digits = NumBuffer::new();
         match self {
-            Shared::Ints(ints) => ints.ints().iter().for_each(|n| visit(digits.format(n).as_bytes())),
+            Shared::Ints(ints) => {
+                ints.ints().iter().for_each(|n| visit(n.format_into(&mut digits).as_bytes()))
+            }
             Shared::Packed(pack) => pack.iter().for_each(|member| visit(member.text(&mut digits))),
             Shared::Table(_) => {}
         }
@@ -125,7 +127,7 @@ fn fits_listpack(ints: Ints<'_>, member: &[u8], limits: SetLimits) -> bool {
         return false;
     }
     // The longest texts are those of the smallest and the largest.
-    let digits = |rank| Buffer::new().format(ints.get(rank)).len();
+    let digits = |rank| ints.get(rank).format_into(&mut NumBuffer::new()).len();
     len == 0 || digits(0).max(digits(len - 1)) <= limits.value_bytes_max
 }
 
