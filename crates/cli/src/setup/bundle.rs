@@ -1,6 +1,6 @@
 //! A bundle: everything that one host needs, as one JSON document. A truncated one does not parse.
 //!
-//! Version 0.4.0 neither writes nor reads the fields from `history` on.
+//! The fields from `history` on are optional: an operator's directory may hold bundles without them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -33,8 +33,7 @@ pub(super) const FILE_SETTINGS: [(&str, &str); 6] = [
 /// The files that are the same on all hosts.
 pub(super) const SHARED_FILES: [&str; 4] = [SECRET, ADMIN_TOKEN, PASSWORD, CA_CERTIFICATE];
 /// The ports that Redis or Sentinel may hold.
-pub(super) const SPARE_PORT_SETTINGS: [&str; 4] =
-    ["resp-bind", "tls-port", "sentinel-bind", "sentinel-tls-port"];
+const SPARE_PORT_SETTINGS: [&str; 4] = ["resp-bind", "tls-port", "sentinel-bind", "sentinel-tls-port"];
 
 /// It holds secrets, so it has no `Debug`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,7 +136,7 @@ impl Bundle {
             .collect()
     }
 
-    /// Returns its history. In a bundle of version 0.4.0, that starts with the bundle itself.
+    /// Returns its history. If it has none, that starts with the bundle itself.
     pub(super) fn whole_history(&self) -> History {
         let mut history = self.history.clone();
         history.advance(&self.items());

@@ -21,9 +21,8 @@ pub(super) struct History(BTreeMap<String, Vec<Option<String>>>);
 pub(super) enum Changed {
     Host,
     Bundle,
+    /// Also if neither side has a history that could tell.
     Both,
-    /// Version 0.4.0 has both installed the host and written the bundle.
-    Unknown,
 }
 
 pub(super) fn digest(text: &str) -> String {
@@ -92,7 +91,7 @@ impl History {
     ) -> Changed {
         let base = match base {
             Some(base) => base,
-            None if self.is_empty() => return Changed::Unknown,
+            None if self.is_empty() => return Changed::Both,
             None if self.has(name, host) => host,
             None => self.values(name).next().flatten(),
         };
@@ -131,7 +130,7 @@ mod tests {
             ("a", None, "x", Changed::Host),
             ("-", None, "x", Changed::Host),
             ("-a", None, "x", Changed::Both),
-            ("", None, "x", Changed::Unknown),
+            ("", None, "x", Changed::Both),
         ] {
             let mut history = History::default();
             for at in 0..bundles.len() {

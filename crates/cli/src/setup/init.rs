@@ -278,12 +278,6 @@ fn changed_site(
             site.settings.extend(first.remove_entry("sentinel-bind"));
         }
     }
-    // The command that wrote such a site can be repeated.
-    if let Some(before) = before.filter(|before| args.port == Some(31414) && before.has_tls_on_hsts_port()) {
-        let ports =
-            before.settings.iter().filter(|(name, _)| ["resp-bind", "tls-port"].contains(&name.as_str()));
-        site.settings.extend(ports.map(|(name, value)| (name.clone(), value.clone())));
-    }
     for (name, value) in args.settings() {
         if OWN_SETTINGS.contains(&name) || FILE_SETTINGS.iter().any(|(own, _)| *own == name) {
             return Err(usage(format!("--set {name}: each bundle has its own value for this setting")));
@@ -389,7 +383,7 @@ fn write_bundles(
             bundle.history.mark_as_changed(name);
         }
         bundle.config(Path::new("/"))?;
-        // A repetition of the first command changes no file, not even one of version 0.4.0.
+        // A repetition of the first command changes no file, not even a bundle without a history.
         if args.hosts.is_empty() || own.is_none_or(|own| own.items() != bundle.items()) {
             changes.write(&bundle_name(host), &bundle.to_json())?;
         }

@@ -30,7 +30,7 @@ pub(super) struct Installed {
     pub(super) config: Option<String>,
     /// The files of [`FILE_SETTINGS`] that exist, by name.
     pub(super) files: BTreeMap<&'static str, String>,
-    /// Empty if version 0.4.0 has installed the host.
+    /// Empty if the host has no [`RECORD`].
     pub(super) record: History,
     /// The lines that [`Installed::remove_invalid_lines`] has taken out of `config`, by number.
     pub(super) invalid_lines: BTreeMap<usize, String>,
@@ -103,7 +103,7 @@ impl Installed {
         Ok(table.iter().filter_map(|(name, value)| Some((name.clone(), toml_text(value)?))).collect())
     }
 
-    /// Version 0.4.0 records nothing, and `--certificates` no settings.
+    /// `--certificates` records no settings.
     pub(super) fn has_recorded_settings(&self) -> bool {
         self.record.latest("node").is_some()
     }

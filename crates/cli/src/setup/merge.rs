@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::bundle::{Bundle, CERTIFICATE, CONFIG, FILE_SETTINGS, KEY, SHARED_FILES, SPARE_PORT_SETTINGS};
+use super::bundle::{Bundle, CERTIFICATE, CONFIG, FILE_SETTINGS, KEY, SHARED_FILES};
 use super::history::{Changed, History, Items, digest};
 use super::installed::{Installed, with_setting};
 use super::{CA_CERTIFICATE, rejected};
@@ -121,35 +121,15 @@ impl Merge<'_> {
                  bundle, or add --overwrite {name}"
             )));
         }
-        if base.is_none() && !is_file(name) {
-            if FILE_SETTINGS.iter().any(|(own, _)| *own == name) {
-                return Ok(Changed::Host);
-            }
-            // Version 0.4.0 left `peers` outdated whenever a host changed, and installed spare ports without a trace.
-            let has_spare_port = !present.contains_key("tls-port")
-                && present.get("resp-bind").is_some_and(|bind| bind.starts_with("127.0.0.1:"));
-            if name == "peers" || has_spare_port && SPARE_PORT_SETTINGS.contains(&name) {
-                return Ok(Changed::Bundle);
-            }
+        // Without a record, a path may be one that the operator has chosen.
+        if base.is_none() && FILE_SETTINGS.iter().any(|(own, _)| *own == name) {
+            return Ok(Changed::Host);
         }
         Ok(match history.who_changed(name, base, old, new) {
             // A renewal undoes nothing if it keeps all names. The caller checks it against the host's CA.
             Changed::Both if name == CERTIFICATE && self.keeps_all_names() => Changed::Bundle,
-            Changed::Unknown if name == CERTIFICATE => Changed::Bundle,
-            // Version 0.4.0 may have renewed the certificate, which has left no history.
-            Changed::Host if name == CERTIFICATE && base.is_none() && self.is_renewal(present) => {
-                Changed::Bundle
-            }
-            Changed::Unknown if !is_file(name) => new.map_or(Changed::Host, |_| Changed::Bundle),
             changed => changed,
         })
-    }
-
-    /// Returns whether the operator installs only certificates, and those of an unchanged CA.
-    fn is_renewal(&self, present: &Items) -> bool {
-        self.only_certificates
-            && present.get(CA_CERTIFICATE) == Some(&digest(&self.bundle.ca_certificate))
-            && self.keeps_all_names()
     }
 
     fn keeps_all_names(&self) -> bool {

@@ -70,7 +70,7 @@ impl Sandbox {
             is_in(&used, &["/tmp", "/var/tmp"]).then_some("PrivateTmp=no"),
         ];
         let mut lines = BTreeSet::from_iter(lifted.into_iter().flatten().map(str::to_owned));
-        // Version 0.6.0 wrote these. An operator's copy of its unit still needs them.
+        // Paths that are open stay open: under an operator's stricter unit, the node could not write without them.
         let earlier = installed.iter().flat_map(|text| text.lines());
         let opens = |line: &&str| line.starts_with("ReadWritePaths=") || *line == "ProtectSystem=full";
         let has_own_level = lines.iter().any(|line| line.starts_with("ProtectSystem="));

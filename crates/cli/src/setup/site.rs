@@ -95,12 +95,6 @@ impl Site {
         settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
-    /// Whether 0.4.0 wrote this site for `--profile hsts --port 31414`, with TLS on HSTS' own port.
-    pub(super) fn has_tls_on_hsts_port(&self) -> bool {
-        self.profile == Profile::Hsts
-            && (self.port("resp-bind"), self.port("tls-port")) == (Some(31414), Some(31415))
-    }
-
     pub(super) fn number(&self, host: &str) -> u32 {
         let position = || (1..).zip(&self.hosts).find(|(_, known)| *known == host).map(|(number, _)| number);
         self.numbers.get(host).copied().or_else(position).unwrap_or(0)

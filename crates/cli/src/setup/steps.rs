@@ -148,13 +148,8 @@ fn change_members(args: &InitArgs, site: &Site, before: &Site, new: &[&String]) 
     }
     let promoted: Vec<&String> = args.add.iter().filter(|host| site.is_voter(host)).collect();
     if let Some(first) = promoted.first() {
-        // Version 0.4.0 takes only ids. A node that has never had another id has its number.
-        let name = |host: &&String| match site.numbers.is_empty() && new.contains(host) {
-            true => site.number(host).to_string(),
-            false => (*host).clone(),
-        };
         text += if new.is_empty() { "\nPromote the learners:\n\n" } else { "" };
-        let names = Vec::from_iter(promoted.iter().map(name)).join(" ");
+        let names = Vec::from_iter(promoted.iter().map(|host| host.as_str())).join(" ");
         text += &format!("  ssh root@{first} quorate cluster promote {names} --wait 10m\n");
     }
     if let Some(first) = new.first() {

@@ -130,7 +130,10 @@ fn later_changes_keep_the_secrets_and_the_other_hosts_certificates() {
         (&first["key"], &first["secret"], &"2".into())
     );
     assert!(!dir.join("192.0.2.202.bundle").exists());
-    assert!(succeeds(&format!("{init} --add 192.0.2.204 192.0.2.205")).contains("cluster promote 4 5"));
+    assert!(
+        succeeds(&format!("{init} --add 192.0.2.204 192.0.2.205"))
+            .contains("cluster promote 192.0.2.204 192.0.2.205")
+    );
 
     assert!(succeeds(&format!("{init} --renew")).contains("install --certificates"));
     let renewed = bundle(dir, "192.0.2.201");

@@ -175,17 +175,19 @@ fn a_change_on_both_sides_stops_the_installation() {
 }
 
 #[test]
-fn a_bundle_of_0_4_0_changes_settings_but_no_credential_on_a_host_of_0_4_0() {
+fn without_any_history_each_difference_needs_overwrite() {
     let site = Site::installed();
     site.init("--set hold-max=20s");
     let site = site.into_0_4_0();
     site.configure("hold-max = \"15s\"\nelection = \"2s\"\n");
-    let first = site.read("etc/admin-token");
     site.write("etc/admin-token", TOKEN);
-    site.rejects_install("--replace", "on this host: admin-token.");
-    site.write("etc/admin-token", &first);
-    site.install("--replace");
-    assert!(site.read("etc/quorate.toml").ends_with("hold-max = \"20s\"\nelection = \"2s\"\n"));
+    site.rejects_install(
+        "--replace",
+        "on this host: admin-token, election (host: 2s, bundle: unset), hold-max (host: 15s, bundle: 20s).",
+    );
+    site.install("--replace --overwrite admin-token --overwrite election --overwrite hold-max");
+    assert!(site.read("etc/quorate.toml").ends_with("hold-max = \"20s\"\n"));
+    assert_eq!(site.read("etc/admin-token"), site.read("site/admin-token"));
 }
 
 #[test]
@@ -202,21 +204,17 @@ fn a_bundle_repairs_a_corrupt_key_and_empty_files() {
 }
 
 #[test]
-fn a_renewal_that_0_4_0_has_begun_is_installed() {
+fn a_certificate_that_no_bundle_has_had_is_replaced_only_on_request() {
     let site = Site::installed();
     site.init("--renew");
     let site = site.into_0_4_0();
     site.init("");
-    let first = ["etc/node.crt", "etc/node.key"].map(|name| (name, site.read(name)));
-    site.install("--certificates");
-    assert_eq!(site.bundle(&site.host)["certificate"], site.read("etc/node.crt"));
-    // With a record, another certificate is the host's own.
-    for (name, text) in &first {
-        site.write(name, text);
-    }
+    let first = site.read("etc/node.crt");
     let printed = site.install("--certificates");
     assert!(printed.contains("--overwrite") && !printed.contains("already installed"), "{printed}");
-    assert_eq!(site.read("etc/node.crt"), first[0].1);
+    assert_eq!(site.read("etc/node.crt"), first);
+    site.install("--certificates --overwrite node.crt");
+    assert_eq!(site.bundle(&site.host)["certificate"], site.read("etc/node.crt"));
 }
 
 #[test]
@@ -239,17 +237,12 @@ fn adding_a_former_member_prints_a_warning() {
 
 #[test]
 fn a_spare_port_does_not_count_as_a_local_change() {
-    for has_record in [true, false] {
-        let site = Site::installed();
-        let config = site.read("etc/quorate.toml");
-        site.install(&format!("--replace --spare-port {}", free_ports(1)[0].port()));
-        assert!(!site.read("etc/quorate.toml").contains("tls-port"));
-        if !has_record {
-            fs::remove_file(site.path("etc/installed.json")).unwrap();
-        }
-        site.install("--replace");
-        assert_eq!(site.read("etc/quorate.toml").parse::<toml::Table>(), config.parse());
-    }
+    let site = Site::installed();
+    let config = site.read("etc/quorate.toml");
+    site.install(&format!("--replace --spare-port {}", free_ports(1)[0].port()));
+    assert!(!site.read("etc/quorate.toml").contains("tls-port"));
+    site.install("--replace");
+    assert_eq!(site.read("etc/quorate.toml").parse::<toml::Table>(), config.parse());
 }
 
 #[test]
