@@ -30,8 +30,7 @@ pub(crate) struct BugReportArgs {
 
 pub(crate) fn run(args: &BugReportArgs) -> Result<(), Failure> {
     let endpoint = args.admin.endpoint(Fallback::DevCluster)?;
-    let too_old = "the node's version cannot create a bug report; query a node that has been upgraded";
-    let report = Value::Object(endpoint.client(args.timeout).get_report("/v1/bug-report", too_old)?);
+    let report = Value::Object(endpoint.client(args.timeout).get_report("/v1/bug-report")?);
     let text = format!("{report:#}\n");
     let seconds = report["created_ms"].as_i64().unwrap_or(0) / 1000;
     let path = args.file.clone().unwrap_or_else(|| format!("quorate-bug-report-{seconds}.json").into());

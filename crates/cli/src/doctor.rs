@@ -120,8 +120,8 @@ fn query_nodes(endpoint: Endpoint, timeout: Duration) -> Result<Report, Failure>
 }
 
 fn fetch(client: &AdminClient) -> Result<Report, Failure> {
-    // A node that is paused or runs an older version must not hide the diagnosis of the next one.
-    client.get_report("/v1/doctor", "the node's version has no doctor; query a node that has been upgraded")
+    // A node that is paused must not hide the diagnosis of the next one.
+    client.get_report("/v1/doctor")
 }
 
 fn check_host(config: &Path, user: Option<&str>) -> Result<Report, Failure> {
@@ -182,9 +182,7 @@ pub(crate) fn format(report: &Report) -> String {
         );
     }
     for node in &report.unchecked {
-        text += &format!(
-            "\nNode {node} was only partly checked: it runs an older version, or replied too late.\n"
-        );
+        text += &format!("\nNode {node} was only partly checked: it replied too late.\n");
     }
     text
 }
@@ -202,8 +200,8 @@ mod tests {
         });
         let report: Report = serde_json::from_value(report).expect("a report");
         let expected = "Degraded.\n\nWARNING slow-fsync: Slow.\n  Evidence: 300 ms.\n  Remedy:   Replace it.\n  \
-                        See:      docs/runbook.md#slow-fsync\n\nNode 2 was only partly checked: it runs an older \
-                        version, or replied too late.\n";
+                        See:      docs/runbook.md#slow-fsync\n\nNode 2 was only partly checked: it replied \
+                        too late.\n";
         assert_eq!((format(&report).as_str(), exit_status(report.status)), (expected, 1));
     }
 

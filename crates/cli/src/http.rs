@@ -159,12 +159,9 @@ impl AdminClient {
         Err(last)
     }
 
-    /// Parses the result of [`Self::get_text`]. `if_too_old` is the error for a node whose version lacks the route.
-    pub(crate) fn get_report<T: DeserializeOwned>(&self, path: &str, if_too_old: &str) -> Result<T, Failure> {
-        let body = match self.get_text(path) {
-            Err(error) if error.is(ProblemKind::NotFound) => return Err(anyhow!("{if_too_old}").into()),
-            body => body?,
-        };
+    /// Parses the result of [`Self::get_text`].
+    pub(crate) fn get_report<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        let body = self.get_text(path)?;
         Ok(serde_json::from_str(&body)
             .context("unexpected response; check that the URL is a node's admin API")?)
     }

@@ -47,10 +47,8 @@ impl Secret {
             bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
         let (mut comments, mut lines): (Vec<_>, Vec<_>) = lines.partition(|line| is_comment(line));
         comments.retain(|line| check(line).is_ok());
-        let mut warning = (!comments.is_empty()).then_some(
-            "lines that start with # are comments and are not accepted as secrets; version 0.2.0 accepts them, and \
-             its CLI sends the first line",
-        );
+        let mut warning = (!comments.is_empty())
+            .then_some("lines that start with # are comments and are not accepted as secrets");
         if lines.is_empty() {
             if comments.len() > 1 {
                 comments.retain(|line| !is_decoration(line));

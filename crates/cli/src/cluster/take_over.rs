@@ -149,7 +149,7 @@ pub(super) fn rejoin(client: &AdminClient, args: &RejoinArgs, json: bool) -> Res
 }
 
 fn status(client: &AdminClient) -> Result<TakeOverStatus, Failure> {
-    client.get_report(TAKE_OVER, "the node runs a version without take-over; upgrade it first")
+    client.get_report(TAKE_OVER)
 }
 
 /// Prints the node's progress, until it is ready in the successor.

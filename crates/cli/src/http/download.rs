@@ -13,9 +13,6 @@ use crate::exit::{Code, Failure};
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(540);
 /// The download fails after this many consecutive connections without progress.
 const FAILURES_MAX: u32 = 10;
-/// The number of connections that may report the file as missing. Behind a load balancer, a node of version 0.2.0 serves
-/// only its own files.
-const MISSES_MAX: u32 = 24;
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A file of known length, from `GET /v1/backups/{id}`.
@@ -64,12 +61,10 @@ impl Download {
 
     fn connect(&mut self) -> Result<Box<dyn Read>, Failure> {
         let path = format!("/v1/backups/{}?offset={}", self.id, self.offset);
-        let mut misses = 0;
         loop {
             let result = self.client.with_timeout(DOWNLOAD_TIMEOUT).get_stream(&path);
             match result {
                 Ok(body) => return Ok(body),
-                Err(error) if error.is(ProblemKind::NotFound) && misses < MISSES_MAX => misses += 1,
                 Err(error) if error.is_transient() => self.fail(Failure::from(error).reason)?,
                 Err(error) => return Err(error.into()),
             }

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 use quorate_engine::cluster_log::{LogRange, decode_entries};
 use quorate_recovery::replay::Entry;
-use quorate_server::admin::ProblemKind;
 
 use super::{Snapshot, Source, Span};
 use crate::endpoint::{AdminArgs, Fallback};
@@ -34,12 +33,7 @@ impl ClusterSource {
     /// Connects to a cluster, and lists what its nodes have.
     pub(crate) fn open(admin: &AdminArgs) -> Result<Self, Failure> {
         let client = admin.endpoint(Fallback::DevCluster)?.client(REQUEST_TIMEOUT);
-        let range: LogRange = client.send("GET", LOG, None).map_err(|error| {
-            let is_old = error.is(ProblemKind::NotFound);
-            let failure = Failure::from(error);
-            let context = "the node does not serve its log; it may run an older version";
-            if is_old { Failure::new(failure.code, failure.reason.context(context)) } else { failure }
-        })?;
+        let range: LogRange = client.send("GET", LOG, None)?;
         let cluster = u128::from_str_radix(&range.cluster, 16)
             .map_err(|_| anyhow!("unexpected response: invalid cluster id {:?}", range.cluster))?;
         let snapshots = range.snapshots.into_iter().map(|found| Snapshot {

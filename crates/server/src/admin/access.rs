@@ -195,8 +195,7 @@ fn permit(is_allowed: bool, detail: &str) -> Result<(), Problem> {
 
 fn token_required(offered: Option<&[u8]>) -> &'static str {
     if offered.is_some_and(|token| token.starts_with(b"#")) {
-        "invalid token: lines of a token file that start with # are comments; send the token itself, or move it to \
-         the first line of the file"
+        "invalid token: lines of a token file that start with # are comments; send the token itself"
     } else {
         "missing or invalid credentials; send the header Authorization: Bearer TOKEN or, if the cluster has a \
          password, log in as a Redis user with admin rights (HTTP Basic)"

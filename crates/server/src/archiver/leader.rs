@@ -109,7 +109,7 @@ impl Leader<'_> {
             let reports = self.archiver.reports().await.into_values().flatten();
             let expected = self.archiver.state.lock().furthest(reports);
             let mut progress = self.progress.lock();
-            (progress.expected, progress.branch) = (expected, expected.and_then(|position| position.branch));
+            (progress.expected, progress.branch) = (expected, expected.map(|position| position.branch));
         }
         let mut backoff = RETRY_BACKOFF_MIN;
         loop {
@@ -257,12 +257,11 @@ impl Leader<'_> {
         };
         let Some(expected) = expected else { return Ok(()) };
         let reaches = |end: End| end.next_index().unwrap_or(0) >= expected.next;
-        let is_same = match expected.branch.filter(|branch| *branch != head.branch) {
-            Some(branch) => branch < head.branch,
+        let is_same = if expected.branch == head.branch {
             // The end of the log does not show a longer segment that starts before the newest snapshot.
-            None => {
-                reaches(head.end) || reaches(self.archiver.archive.timeline(head.id).await?.newest_files())
-            }
+            reaches(head.end) || reaches(self.archiver.archive.timeline(head.id).await?.newest_files())
+        } else {
+            expected.branch < head.branch
         };
         {
             let mut progress = self.progress.lock();
@@ -507,9 +506,9 @@ impl Leader<'_> {
     fn set_next(&self, next: u64) {
         let mut progress = self.progress.lock();
         progress.next = Some(next);
-        let released = progress.held.unwrap_or(Position { branch: progress.branch, next });
+        let released = progress.held.unwrap_or(Position { branch: progress.branch.unwrap_or(0), next });
         let mut state = self.archiver.state.lock();
-        (state.branch, state.unarchived) = (released.branch, Some(released.next));
+        (state.branch, state.unarchived) = (Some(released.branch), Some(released.next));
         drop((state, progress));
         self.archiver.node.set_unarchived(released.next);
     }

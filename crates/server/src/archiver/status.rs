@@ -148,8 +148,7 @@ pub(super) struct Report {
 /// How far a leader has archived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
-    /// Version 0.4.0 reports none.
-    pub(super) branch: Option<u16>,
+    pub(super) branch: u16,
     /// The entry with which the log continues.
     pub(super) next: u64,
 }
@@ -245,7 +244,7 @@ impl State {
         let own = reports.filter(|report| report.status.location.as_ref() == Some(&self.location));
         let known =
             own.map(|report| (report.branch, report.unarchived)).chain([(self.branch, self.unarchived)]);
-        known.filter_map(|(branch, next)| Some(Position { branch, next: next? })).max()
+        known.filter_map(|(branch, next)| Some(Position { branch: branch?, next: next? })).max()
     }
 
     pub(super) fn report(&self, first_entry: u64) -> Report {

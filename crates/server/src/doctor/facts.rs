@@ -68,7 +68,7 @@ pub(super) struct NodeFacts {
     /// The age of an fsync that has not finished.
     pub(super) fsync_pending_ms: u64,
     pub(super) disk: Disk,
-    /// The term, leader and index of the last entry on its disk. `None` before version 0.6.0.
+    /// The term, leader and index of the last entry on its disk.
     pub(super) last_entry: Option<(u64, u64, u64)>,
     /// A data file that was deleted or moved.
     pub(super) missing_file: Option<String>,
@@ -83,7 +83,7 @@ pub(super) struct NodeFacts {
     pub(super) open_ports: Vec<String>,
     /// The node numbers in its setting `peers`.
     pub(super) listed: BTreeSet<u32>,
-    /// Its setting `peers`. Version 0.4.0 sends only `listed`.
+    /// Its setting `peers`.
     pub(super) peers: BTreeMap<u32, String>,
     /// For how many seconds it has seen the same members.
     pub(super) members_seconds: u64,
@@ -102,8 +102,7 @@ pub(super) struct NodeFacts {
     pub(super) unreached: BTreeSet<u64>,
     /// The kinds of incidents that have occurred recently, by name.
     pub(super) incidents: BTreeMap<String, Incidents>,
-    /// `None` before version 0.5.0.
-    pub(super) outcomes: Option<Outcomes>,
+    pub(super) outcomes: Outcomes,
     /// The classes of commands whose recent latency is high.
     pub(super) slow_classes: Vec<SlowClass>,
     /// `None` unless it is close to its connection limit, or is growing towards it.
@@ -190,9 +189,9 @@ pub(super) struct Memory {
     pub(super) evicts: bool,
     /// Whether `maxmemory` is set.
     pub(super) has_maxmemory: bool,
-    /// The lowest of its limits; `limit` is the one that is closest to being reached. 0 before version 0.5.0.
+    /// The lowest of its limits; `limit` is the one that is closest to being reached.
     pub(super) lowest_limit: u64,
-    /// The size up to which the data can grow, under any policy. 0 before version 0.5.0.
+    /// The size up to which the data can grow, under any policy.
     pub(super) data_max: u64,
 }
 

@@ -168,7 +168,7 @@ impl Observer {
             reached: reached.map(|(peer, _)| *peer).collect(),
             unreached: metrics.peers.iter().filter(|(_, peer)| is_silent(peer)).map(|(id, _)| *id).collect(),
             incidents: incidents.map(|(kind, all)| (kind.name().to_owned(), all)).collect(),
-            outcomes: Some(node.outcomes()),
+            outcomes: node.outcomes(),
             slow_classes: facts::slow_classes(&metrics),
             connections,
             is_limited_by_capacity: node.is_limited_by_capacity(),

@@ -25,8 +25,8 @@ pub struct Report {
     pub answered_by: Option<u64>,
     /// The findings, worst first.
     pub findings: Vec<Finding>,
-    /// Reachable members whose disk, memory, certificates and settings were not checked, because they run an older
-    /// version or did not reply in time.
+    /// Reachable members whose disk, memory, certificates and settings were not checked, because they did not
+    /// reply in time.
     #[serde(default)]
     pub unchecked: Vec<u64>,
     /// The status of continuous backup. Absent if no node has the setting `archive`.

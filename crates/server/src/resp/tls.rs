@@ -23,7 +23,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The reply of a TLS port, including the admin port, to a plaintext client.
 ///
-/// Do not reword: the command line of every released version recognises a TLS port by exactly these bytes.
+/// Do not reword: the previous release's command line recognises a TLS port by exactly these bytes.
 pub const TLS_ONLY: &[u8] = b"-ERR this port takes connections with TLS only\r\n";
 
 /// Performs the handshakes of one TLS port.

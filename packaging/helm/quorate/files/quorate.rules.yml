@@ -74,7 +74,7 @@ groups:
           min without (peer) (quorate:link:slowness) and count without (peer) (quorate:link:slowness) >= 2
           unless on (job, cluster_id) min by (job, cluster_id) (quorate:link:slowness) > 1
 
-      # A volatile- policy may find no key to evict, and older nodes do not export their policy.
+      # A volatile- policy may find no key to evict, so it counts only once it has evicted one.
       - record: quorate:node:cache
         expr: quorate_all_keys_evictable == 1 or quorate_evicted_keys_total > 0
 

@@ -57,7 +57,7 @@ pub(super) async fn check(data_dir: &Path, facts: &mut NodeFacts) -> Vec<Finding
             .remedy("Move `data-dir` to a disk. Otherwise a power failure of a majority loses all data."),
         );
     }
-    // A node creates its subdirectories for its own user only, but older versions did not.
+    // A node creates its subdirectories for its own user only, but does not change those that exist.
     let is_open = |path: &Path| fs::metadata(path).is_ok_and(|found| found.mode() & 0o001 != 0);
     if is_open(data_dir) && ["log", "snapshots"].iter().any(|name| is_open(&data_dir.join(name))) {
         findings.push(

@@ -25,11 +25,11 @@ pub(super) fn requests_failing(facts: &Facts) -> Option<Finding> {
 
 /// Returns the failures if clients keep trying and nearly none succeeds. They are critical unless probes explain them.
 fn nearly_all_failing(facts: &Facts) -> Option<(Ongoing, Severity)> {
-    let failed = Ongoing::among(facts, |node| node.outcomes.as_ref().map(|outcomes| &outcomes.failures))?;
+    let failed = Ongoing::among(facts, |node| Some(&node.outcomes.failures))?;
     let (mut succeeded, mut weight) = (0_u64, 0_u64);
     for (id, member) in facts.reachable() {
         // The healthy traffic may be on a member that has not reported its outcomes.
-        let outcomes = member.facts.as_ref()?.outcomes.as_ref()?;
+        let outcomes = &member.facts.as_ref()?.outcomes;
         succeeded = succeeded.saturating_add(outcomes.succeeded);
         if failed.nodes.contains(&id) {
             weight = weight.saturating_add(outcomes.weight);

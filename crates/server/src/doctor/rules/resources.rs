@@ -206,7 +206,7 @@ fn small_nodes(facts: &Facts) -> Vec<Finding> {
         |pick: fn(&Memory) -> u64| facts.checked().map(|(_, node)| pick(&node.memory)).max().unwrap_or(0);
     let (data, data_max) = (largest(|memory| memory.data), largest(|memory| memory.data_max));
     let finding = |(id, node): (u64, &NodeFacts)| {
-        let limit = [node.memory.lowest_limit, node.memory.limit].into_iter().find(|limit| *limit > 0)?;
+        let limit = Some(node.memory.lowest_limit).filter(|limit| *limit > 0)?;
         let fits = MemoryCeiling::of_limit(limit) as u64;
         if percent(data_max, fits) <= 100 + table::OVERSIZE_PERCENT_MAX {
             return None;

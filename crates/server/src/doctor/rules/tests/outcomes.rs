@@ -6,9 +6,6 @@ use super::*;
 
 /// One client of node 2 fails with `-NOPERM`, and node 1 has `succeeded` successes.
 fn fail(facts: &mut Facts, recent: &[u64], succeeded: u64) {
-    for id in 1..=3 {
-        node(facts, id).outcomes = Some(Outcomes::default());
-    }
     let count = recent.iter().sum();
     let failures = Incidents {
         total: count,
@@ -17,8 +14,8 @@ fn fail(facts: &mut Facts, recent: &[u64], succeeded: u64) {
         sources: vec![("10.0.0.9 (billing)".into(), count)],
     };
     let weight = recent.iter().map(|count| Outcomes::CLIENT_WEIGHT_MAX.min(*count)).sum();
-    node(facts, 2).outcomes = Some(Outcomes { weight, failures, ..Outcomes::default() });
-    node(facts, 1).outcomes = Some(Outcomes { succeeded, ..Outcomes::default() });
+    node(facts, 2).outcomes = Outcomes { weight, failures, ..Outcomes::default() };
+    node(facts, 1).outcomes = Outcomes { succeeded, ..Outcomes::default() };
 }
 
 #[test]
@@ -36,7 +33,7 @@ fn clients_keep_trying_and_nearly_none_succeeds() {
             (
                 |f| {
                     fail(f, &[900; 5], 0);
-                    node(f, 3).outcomes = None;
+                    member(f, 3).facts = None;
                 },
                 "",
             ),
@@ -62,7 +59,7 @@ fn clients_keep_trying_and_nearly_none_succeeds() {
 fn a_slow_probe_is_no_outage_and_hides_none() {
     let mut facts = cluster(3);
     fail(&mut facts, &[5; 5], 0);
-    node(&mut facts, 2).outcomes.as_mut().unwrap().weight = 0;
+    node(&mut facts, 2).outcomes.weight = 0;
     let report = diagnose(&facts);
     assert_eq!(report.verdict, "Healthy. The cluster survives one node failure.");
     assert_eq!(report.findings[0].sources, Some(vec!["10.0.0.9 (billing): 25".into()]));
@@ -88,13 +85,6 @@ fn the_finding_names_the_commonest_failure_and_its_clients() {
 fn aborted_transactions_get_the_remedy_for_their_queued_command() {
     let mut facts = cluster(3);
     fail(&mut facts, &[20; 5], 0);
-    node(&mut facts, 2).outcomes.as_mut().unwrap().failures.causes =
-        vec![("EXECABORT".into(), 50), ("NOPERM".into(), 50)];
+    node(&mut facts, 2).outcomes.failures.causes = vec![("EXECABORT".into(), 50), ("NOPERM".into(), 50)];
     assert!(diagnose(&facts).findings[0].remedy.contains("`ACL LOG`"));
-}
-
-#[test]
-fn the_facts_of_version_0_4_0_lack_the_outcomes() {
-    let facts: NodeFacts = serde_json::from_str(r#"{"election_ms": 500, "memory": {"limit": 9}}"#).unwrap();
-    assert_eq!((facts.outcomes, facts.memory.limit, facts.memory.data_max), (None, 9, 0));
 }

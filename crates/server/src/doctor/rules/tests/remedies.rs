@@ -133,14 +133,6 @@ fn a_node_that_is_too_small_for_the_ceiling() {
             (|f| shrink(f, 256, 280), "warning node-too-small 2"),
             (|f| shrink(f, 256, 168), ""),
             (|f| shrink(f, 8192, 280), ""),
-            (
-                |f| {
-                    shrink(f, 256, 280);
-                    // As version 0.4.0 reports it.
-                    node(f, 2).memory = Memory { limit: 256 * MIB, ..Memory::default() };
-                },
-                "warning node-too-small 2",
-            ),
         ],
     );
     let mut facts = cluster(3);
