@@ -84,11 +84,7 @@ fn the_writes_that_a_rollback_has_lost_stay_restorable_while_backups_continue() 
         "{status}"
     );
     assert_eq!((&status["gaps"], sample(&cluster, 0, "quorate_archive_ahead")), (&json!([]), Some(1.0)));
-    assert_eq!(
-        sample(&cluster, 0, "quorate_archive_failing"),
-        Some(1.0),
-        "the alert rules of 0.4.0 notice it"
-    );
+    assert_eq!(sample(&cluster, 0, "quorate_archive_failing"), Some(0.0), "uploads continue");
 
     let verified = succeed(&cluster, &["verify", &archive]);
     assert!(

@@ -46,15 +46,13 @@ impl Writer<'_> {
             self.bytes("archive_stored", "Size of this cluster's files in the archive", bytes)?;
             self.gauge("archive_gaps", "Gaps in the archived log", status.gaps.len() as u64)?;
         }
-        // The alert rules of 0.4.0 learn of a rollback only from this gauge.
-        let is_ahead = !status.rolled_back.is_empty();
-        let help = "1 if the last upload or retention run failed, or the archive is ahead, otherwise 0";
-        self.gauge("archive_failing", help, (status.error.is_some() || is_ahead).into())?;
+        let help = "1 if the last upload or retention run failed, otherwise 0";
+        self.gauge("archive_failing", help, status.error.is_some().into())?;
         let help =
             "1 if restore-from would not restore this cluster after the loss of all disks, otherwise 0";
         self.gauge("archive_restore_blocked", help, status.restore_problem.is_some().into())?;
         let help = "1 if the archive holds writes that the cluster has lost in a rollback, otherwise 0";
-        self.gauge("archive_ahead", help, is_ahead.into())?;
+        self.gauge("archive_ahead", help, (!status.rolled_back.is_empty()).into())?;
         self.counter("archive_errors", "Failed uploads and retention runs of this node", totals.errors)?;
         self.counter(
             "archive_uploaded_bytes",
