@@ -221,7 +221,6 @@ mod tests {
             "cluster status --tls --cert a.crt --key a.key --url https://a:1",
             "bench --tls --cacert ca.crt",
             "bench --password-file p",
-            "dev --port 7100",
             "export dump.rdb --from a:1 --password p",
             "cluster --url localhost:8001/ status",
             "health --tls --cacert ca.crt",

@@ -42,7 +42,7 @@ pub(crate) struct DevArgs {
     /// The first node's port for Redis clients; further nodes use the following ports. Each node's admin API
     /// is on its port plus 1000, its Sentinel port on its port plus 2000, and its peer port on its port plus
     /// 3000 [default: 7001, or that of the existing cluster in --dir].
-    #[arg(long, alias = "port", value_name = "PORT")]
+    #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
     /// Directory for data and logs. Reusing a directory restarts the same cluster with its data.
     #[arg(long, default_value = "quorate-dev")]

@@ -23,11 +23,6 @@ const TARGETS: [&str; 10] = [
     "quorate_tls",
     "script",
 ];
-/// The prefixes under which modules logged in earlier releases, and today's.
-const MOVED: [(&str, &str); 2] = [
-    ("quorate_engine::parts::backup", "quorate_engine::parts::log_access::backup"),
-    ("quorate::", "quorate_engine::"),
-];
 
 /// The value to store for a level, or for directives separated by commas, semicolons or whitespace.
 pub(super) fn parse(text: &str) -> Result<String, ValueError> {
@@ -64,12 +59,7 @@ pub(crate) fn effective(stored: &str) -> String {
             format!("{directive}={STATIC_MAX_LEVEL}")
         }
     };
-    let with_moved = |directive: String| {
-        let moved =
-            MOVED.iter().find_map(|(old, new)| Some(format!(",{new}{}", directive.strip_prefix(old)?)));
-        directive + &moved.unwrap_or_default()
-    };
-    let filter = stored.split(',').map(with_level).map(with_moved).collect::<Vec<_>>().join(",");
+    let filter = stored.split(',').map(with_level).collect::<Vec<_>>().join(",");
     if stored.split(',').any(may_silence_others) { filter } else { format!("info,{filter}") }
 }
 
@@ -126,7 +116,6 @@ mod tests {
             ("quorat=debug", "info,quorat=debug"),
             ("level=info", "info,level=info"),
             ("quorate_raft::adapters=debug", "quorate_raft::adapters=debug"),
-            ("quorate::cluster=debug", "quorate::cluster=debug,quorate_engine::cluster=debug"),
             ("off,hyper=debug", "off,hyper=debug"),
         ] {
             assert_eq!(effective(&parse(text).expect(text)), expected, "{text:?}");

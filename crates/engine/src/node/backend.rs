@@ -25,14 +25,6 @@ use crate::session::{
 /// For this long after its start, a node holds requests instead of replying `-LOADING`. That covers a restart with little
 /// data, even with an election or a peer whose host is down.
 const START_PAUSE_MAX: Duration = Duration::from_secs(3);
-/// The task names that `DEBUG PANIC` accepted in earlier releases, and the current ones.
-const RENAMED_TASKS: [(&str, &str); 5] = [
-    ("barriers", "read index"),
-    ("contact", "leader probe"),
-    ("silent waiters", "node timeouts"),
-    ("uses", "key accesses"),
-    ("waiting clients", "blocked clients"),
-];
 
 impl Node {
     fn has_leader(&self) -> bool {
@@ -320,8 +312,7 @@ impl Backend for Node {
     }
 
     fn end_task(&self, task: &str) -> bool {
-        let renamed = RENAMED_TASKS.iter().find(|(released, _)| *released == task);
-        self.inner.tasks.critical().end(renamed.map_or(task, |(_, current)| *current))
+        self.inner.tasks.critical().end(task)
     }
 
     fn facts(&self) -> NodeFacts {

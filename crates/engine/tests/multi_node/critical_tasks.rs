@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorate_engine::session::Backend;
 use quorate_engine::{Node, Phase};
 
-use crate::site::{Site, cluster, kill_all};
+use crate::site::Site;
 
 /// A sample of the tasks, so that a lost name is noticed.
 const KNOWN: [&str; 7] = [
@@ -93,17 +92,4 @@ async fn a_leader_fails_if_any_critical_task_exits_and_the_others_keep_serving()
     for node in nodes.values() {
         node.stop().await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn debug_panic_accepts_the_task_names_of_earlier_releases() {
-    let mut nodes = Vec::new();
-    for name in ["task-names-1", "task-names-2"] {
-        nodes.extend(within("they serve", cluster(name, |config| config)).await);
-    }
-    for (node, task) in nodes.iter().zip(["barriers", "contact", "silent waiters", "uses", "waiting clients"])
-    {
-        assert!(node.end_task(task), "{task}");
-    }
-    kill_all(nodes).await;
 }
