@@ -8,7 +8,6 @@ import urllib.parse
 from collections.abc import Iterator
 
 RELEASED = pathlib.Path(__file__).parent / "released-links.txt"
-SOURCES = pathlib.Path(__file__).resolve().parents[2] / "docs"
 
 
 class Page(html.parser.HTMLParser):
@@ -60,10 +59,8 @@ def broken_released_links(manual: pathlib.Path, pages: dict[pathlib.Path, Page])
         if link.startswith("#"):
             continue
         file, _, anchor = link.partition("#")
-        # A former name is a symbolic link in a package, and a redirect that keeps the anchor in the site.
-        markdown = (manual / file).resolve()
-        named, page = (pages.get((manual / "html" / name).with_suffix(".html")) for name in (file, markdown.name))
-        if not (SOURCES / file).is_file() or not markdown.is_file() or named is None or page is None:
+        markdown, page = manual / file, pages.get((manual / "html" / file).with_suffix(".html"))
+        if not markdown.is_file() or page is None:
             yield f"the released link {link} has no page"
         elif anchor:
             # The section must have text of its own, besides the generated condition.
@@ -86,7 +83,7 @@ def main() -> int:
     manual = pathlib.Path(sys.argv[1]).resolve()
     site = manual / "html"
     pages = {path: Page(path) for path in site.rglob("*.html")}
-    sources = [path for path in manual.rglob("*.md") if not path.is_symlink() and path.name != "SUMMARY.md"]
+    sources = [path for path in manual.rglob("*.md") if path.name != "SUMMARY.md"]
     names = sorted(path.relative_to(manual) for path in sources)
     problems = [f"{name} is not in the site" for name in names if (site / name).with_suffix(".html") not in pages]
     problems += [*broken_links(site, pages), *broken_released_links(manual, pages), *scripts_without_notice(site)]
