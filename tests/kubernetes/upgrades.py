@@ -206,10 +206,13 @@ class Upgrades(unittest.TestCase):
         self.helm("install", "quorate", CHART, "--no-hooks")
         self.assertEqual(set(self.credentials()), {"password", "peer-secret", "admin-token"})
 
-    def test_pinning_in_the_first_upgrade_keeps_the_secrets(self):
+    def test_pinning_stops_until_the_secrets_are_protected(self) -> None:
         self.helm("install", "quorate", self.chart_030)
-        first = self.credentials()
-        self.upgrade("auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes")
+        first, pinned = self.credentials(), "auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes"
+        for _secret in range(2):
+            (annotate,) = re.findall(r"kubectl .*=keep", self.upgrade(pinned, fails=True))
+            subprocess.run(shlex.split(annotate), check=True, capture_output=True)
+        self.upgrade(pinned)
         self.assertEqual(self.credentials(), first)
 
     def test_return_to_the_previous_chart(self):

@@ -33,16 +33,18 @@ A running Secret stays what it is: Helm 3 cannot roll back across such a change.
 {{- if and $keys $running (not $isOwn) }}
 {{- fail (printf "the Secret %s exists and does not belong to this release: name it in auth.existingSecret or auth.existingNodeSecret, or set fullnameOverride" $secret) }}
 {{- end }}
+{{- /* Chart 0.3.0 has the Secrets in its manifest, without the policy. Helm deletes one that leaves the manifest. */}}
+{{- $isGenerated := and $isOwn (regexMatch (printf "^%s-[0-9]" $.Chart.Name) (get $labels "helm.sh/chart")) }}
+{{- if and (not $keys) $isGenerated (not (hasKey $annotations "helm.sh/resource-policy")) }}
+{{- fail (printf "this upgrade would delete the Secret %s, which an earlier chart has generated. Run this command, and repeat the upgrade:\n  kubectl -n %s annotate secret %s helm.sh/resource-policy=keep" $secret $.Release.Namespace $secret) }}
+{{- end }}
 
 {{- $data := deepCopy ($running.data | default dict) }}
 {{- range $key, $value := $keys }}
 {{- $_ := set $data $key (b64enc $value | default (get $data $key) | default (randAlphaNum 32 | b64enc)) }}
 {{- end }}
-{{- /* Chart 0.3.0 has the Secrets in its manifest. Without the policy, Helm would now delete them. */}}
-{{- $isGenerated := and $isOwn (or $keys (regexMatch (printf "^%s-[0-9]" $.Chart.Name) (get $labels "helm.sh/chart"))) }}
-{{- $lacksPolicy := and $isGenerated (not (hasKey $annotations "helm.sh/resource-policy")) }}
 {{- $isInManifest := and $keys (not (ternary $.Values.auth.secretsAsHooks (hasKey $annotations "helm.sh/hook") (empty $running))) }}
-{{- if or $isInManifest $lacksPolicy (not (deepEqual $data ($running.data | default dict))) }}
+{{- if or $isInManifest (not (deepEqual $data ($running.data | default dict))) }}
 {{- $own := dict "helm.sh/resource-policy" "keep" }}
 {{- if $isInManifest }}
 {{- $labels = dict }}
