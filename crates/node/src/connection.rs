@@ -4,6 +4,7 @@
 //! blocked thread would delay other clients. On Raft's, a long read would delay heartbeats.
 
 use std::io;
+use std::mem::DropGuard;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::task::{Context, Poll, Wake, Waker};
@@ -181,7 +182,7 @@ async fn stop(node: &Node) {
 async fn serve(node: Node, stream: DuplexStream, drain: CancellationToken) {
     let (reader, writer) = tokio::io::split(stream);
     let mut serving = pin!(serve_session(node.stream_session(), reader, writer, drain));
-    let relay = scopeguard::guard(Arc::new(WakerRelay::default()), |relay| drop(relay.0.take()));
+    let relay = DropGuard::new(Arc::new(WakerRelay::default()), |relay| drop(relay.0.take()));
     let waker = Waker::from(Arc::clone(&*relay));
     std::future::poll_fn(|context| {
         relay.0.register(context.waker());

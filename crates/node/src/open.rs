@@ -1,11 +1,11 @@
 //! [`Node::open`]: a single-node cluster in one call.
 
 use std::io;
+use std::mem::DropGuard;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_engine::Stage;
-use scopeguard::ScopeGuard;
 
 use crate::{Components, Error, Membership, Node, NodeBuilder, Phase};
 
@@ -33,11 +33,11 @@ impl Node {
             .secret(secret)
             .segment_bytes(SEGMENT_BYTES)
             .growing();
-        let node = scopeguard::guard(builder.start(Components::real()).await?, |node| {
+        let node = DropGuard::new(builder.start(Components::real()).await?, |node| {
             drop(node.engine.run_detached(|node| async move { node.stop().await }));
         });
         let serves_alone = node.serves_alone().await;
-        let node = ScopeGuard::into_inner(node);
+        let node = DropGuard::dismiss(node);
         let error = match serves_alone {
             Ok(true) => return Ok(node),
             Ok(false) => {

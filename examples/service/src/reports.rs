@@ -1,5 +1,6 @@
 //! A periodic task that runs on one instance at a time: it records the length of the queue.
 
+use std::mem::DropGuard;
 use std::time::Duration;
 
 use quorate::{CallError, Client, Lock};
@@ -18,7 +19,7 @@ pub async fn publish(client: Client) -> Result<(), CallError> {
 async fn report_periodically(client: &Client, lock: &Lock) -> Result<(), CallError> {
     let token = lock.token();
     tracing::info!(token, "reports started");
-    scopeguard::defer! { tracing::info!(token, "reports stopped") }
+    let _stopped = DropGuard::new((), |()| tracing::info!(token, "reports stopped"));
     loop {
         let queued: u64 = client.call(("XLEN", jobs::QUEUE)).await?;
         // This process can be paused here, and lose the lock. The transaction then does not commit.

@@ -3,6 +3,8 @@
 //! A runtime thread serves ready connections one after another. If the first request started a batch or a read index at
 //! once, the others would have to wait for the next one. So the first connection yields to them.
 
+use std::mem::DropGuard;
+
 tokio::task_local! {
     static SKIPPING: ();
 }
@@ -23,7 +25,7 @@ pub(crate) async fn after_all_ready(then: impl FnOnce()) {
     if is_skipping() {
         return then();
     }
-    let _guard = scopeguard::guard((), |()| then());
+    let _guard = DropGuard::new((), |()| then());
     // A task that yields resumes after the thread has polled for I/O, and after all tasks that this woke.
     tokio::task::yield_now().await;
 }

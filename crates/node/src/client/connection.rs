@@ -16,6 +16,7 @@
 //! - No future is polled or dropped, and no waker is called, under the lock.
 
 use std::collections::VecDeque;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
@@ -157,7 +158,7 @@ impl Connection {
         state.is_busy = true;
         drop(state);
         // A long read must not block the threads of other calls on the lock.
-        let mut session = scopeguard::guard(session, |session| {
+        let mut session = DropGuard::new(session, |session| {
             let mut state = self.state.lock();
             (state.session, state.is_busy) = (Some(session), false);
             let has_waiters = !state.queue.is_empty();
@@ -205,7 +206,7 @@ impl Connection {
             state.queue.push_back(Queued { id, shape, requests, replies: sender, gate });
             (id, opened)
         };
-        let waiting = scopeguard::guard((), |()| self.cancel(id));
+        let waiting = DropGuard::new((), |()| self.cancel(id));
         if let Some(opened) = opened {
             let _ = opened.await;
         }
@@ -229,7 +230,7 @@ impl Connection {
                 Step::Own(turn) => break Outcome::Own(turn),
             }
         };
-        scopeguard::ScopeGuard::into_inner(waiting);
+        DropGuard::dismiss(waiting);
         outcome
     }
 

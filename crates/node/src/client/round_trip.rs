@@ -1,12 +1,12 @@
 //! Runs requests on an in-process session, and decodes their replies.
 
 use std::collections::VecDeque;
+use std::mem::DropGuard;
 
 use bytes::{Bytes, BytesMut};
 use quorate_engine::Node;
 use quorate_engine::session::{Flow, Session};
 use quorate_resp::{Request, Value};
-use scopeguard::ScopeGuard;
 
 use super::{PARTIAL_EFFECT, mark_after_write};
 
@@ -19,7 +19,7 @@ pub(super) async fn round_trip(session: &mut Session<Node>, mut requests: VecDeq
         session.take_pushes();
         session.take_output();
     }
-    let mut session = scopeguard::guard(session, Session::reopen);
+    let mut session = DropGuard::new(session, Session::reopen);
     let (request_count, mut output) = (requests.len(), BytesMut::new());
     let flow = session.execute_all(&mut requests, &mut output).await;
     // There is no await from here on, so the reply of a blocking command certainly reaches its caller.
@@ -45,7 +45,7 @@ pub(super) async fn round_trip(session: &mut Session<Node>, mut requests: VecDeq
         }
     }
     if flow == Flow::Continue {
-        ScopeGuard::into_inner(session);
+        DropGuard::dismiss(session);
     }
     if replies.len() <= request_count { replies } else { Vec::new() }
 }

@@ -1,5 +1,6 @@
 //! The cluster-wide lock.
 
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
@@ -349,7 +350,7 @@ async fn a_led_task_is_cancelled_at_a_loss_and_ends_with_its_node() {
     let leading = tokio::spawn(async move {
         let task = |lock: std::sync::Arc<quorate::Lock>| {
             events.send(Some(lock.token())).unwrap();
-            let running = scopeguard::guard(events.clone(), |events| events.send(None).unwrap());
+            let running = DropGuard::new(events.clone(), |events| events.send(None).unwrap());
             async move {
                 let _running = running;
                 std::future::pending::<()>().await;

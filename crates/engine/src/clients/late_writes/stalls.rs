@@ -7,6 +7,7 @@
 //! freezes only those, and shows in the same way to [`Stalls::watch_connection_threads`].
 
 use std::collections::VecDeque;
+use std::mem::DropGuard;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -133,7 +134,7 @@ impl Stalls {
 
     /// Shows that the runtime which polls this future reads the clients' sockets, until the future is dropped.
     pub async fn watch_connection_threads(&self) {
-        let _guard = scopeguard::guard((), |()| self.0.lock().connection_threads.running = None);
+        let _guard = DropGuard::new((), |()| self.0.lock().connection_threads.running = None);
         loop {
             self.lock_after_freeze().0.connection_threads.tick(Instant::now());
             tokio::time::sleep(RUNNING_INTERVAL).await;

@@ -1,5 +1,6 @@
 //! Leader election for an application's task, on top of the lock.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ impl Client {
             match self.lock(name, ttl).await.map_err(CallError::from) {
                 Ok(lock) => {
                     // The task may have kept a clone.
-                    let lock = scopeguard::guard(Arc::new(lock), |lock| lock.held.give_up());
+                    let lock = DropGuard::new(Arc::new(lock), |lock| lock.held.give_up());
                     tokio::select! {
                         biased;
                         () = lock.lost() => {}

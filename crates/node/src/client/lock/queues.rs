@@ -2,6 +2,7 @@
 //! attempt per node, however many wait.
 
 use std::collections::HashMap;
+use std::mem::DropGuard;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -54,7 +55,7 @@ const LEFT: Attempt = Attempt::Held { remaining: Duration::ZERO };
 pub(super) async fn contend(claim: &Claim, cancelled: &CancellationToken) -> Result<Attempt, ClientError> {
     let joined = Instant::now();
     let (queues, channel) = (&claim.client().connection.lock_queues, claim.release_channel());
-    let queue = scopeguard::guard(queues.join(&channel), |queue| queues.leave(&channel, queue));
+    let queue = DropGuard::new(queues.join(&channel), |queue| queues.leave(&channel, queue));
     let Some(mut head) = cancelled.run_until_cancelled(queue.lock()).await else { return Ok(LEFT) };
     if head.failed.is_some_and(|failed| joined < failed) {
         // Outside the queue, or each waiter would wait for `hold-max` in turn.
