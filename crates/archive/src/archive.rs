@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::format::{LOG, Name, body, frame};
+use crate::model::cluster_of_directory;
 use crate::store::{Object, Objects, Store};
 use crate::{Catalog, ClusterId, Defect, Error, Location, Options, Timeline};
 
@@ -51,7 +52,7 @@ impl Archive {
         names.dedup();
         let mut timelines = Vec::new();
         for name in &names {
-            if let Some(cluster) = ClusterId::from_directory(name) {
+            if let Some(cluster) = cluster_of_directory(name) {
                 timelines.push(self.timeline(cluster).await?);
             }
         }

@@ -10,6 +10,7 @@
 //! Invariant: retention deletes nothing in a closed directory. The mark is a gap without an end, so that earlier versions
 //! also take the archive to be ahead of their log, and neither upload nor delete.
 
+use crate::model::cluster_of_directory;
 use crate::{Archive, ClusterId, End, Error, Gap};
 
 const BRANCH_SHIFT: u32 = 112;
@@ -28,23 +29,31 @@ pub struct Head {
     pub end: End,
 }
 
-impl ClusterId {
+/// The ids of a cluster's branches.
+pub trait Branches {
     /// Returns the id of one of this cluster's branches.
     #[must_use]
-    pub fn branch(self, number: u16) -> ClusterId {
-        u128::from(self).wrapping_add(u128::from(number) << BRANCH_SHIFT).into()
-    }
+    fn branch(self, number: u16) -> ClusterId;
 
     /// Returns which branch of `cluster` this is, if any.
-    #[must_use]
-    pub fn branch_of(self, cluster: ClusterId) -> Option<u16> {
-        let distance = u128::from(self).wrapping_sub(cluster.into());
+    fn branch_of(self, cluster: ClusterId) -> Option<u16>;
+
+    /// Returns the bits that all branches of a cluster share.
+    fn stem(self) -> u128;
+}
+
+impl Branches for ClusterId {
+    fn branch(self, number: u16) -> ClusterId {
+        ClusterId(self.0.wrapping_add(u128::from(number) << BRANCH_SHIFT))
+    }
+
+    fn branch_of(self, cluster: ClusterId) -> Option<u16> {
+        let distance = self.0.wrapping_sub(cluster.0);
         (self.stem() == cluster.stem()).then_some((distance >> BRANCH_SHIFT) as u16)
     }
 
-    /// Returns the bits that all branches of a cluster share.
-    pub(crate) fn stem(self) -> u128 {
-        u128::from(self) & ((1 << BRANCH_SHIFT) - 1)
+    fn stem(self) -> u128 {
+        self.0 & ((1 << BRANCH_SHIFT) - 1)
     }
 }
 
@@ -76,7 +85,7 @@ impl Archive {
     /// The store is unreachable, or the directory or bucket does not exist.
     pub async fn branches(&self, cluster: ClusterId) -> Result<Vec<u16>, Error> {
         let names = self.store.list_root().await?;
-        let ids = names.iter().filter_map(|name| ClusterId::from_directory(name));
+        let ids = names.iter().filter_map(|name| cluster_of_directory(name));
         let mut numbers: Vec<_> = ids.filter_map(|id| id.branch_of(cluster)).collect();
         numbers.sort_unstable();
         Ok(numbers)

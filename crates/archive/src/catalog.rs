@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use quorate_mutations::Mutation;
 
 use crate::uptime::Uptime;
-use crate::{ClusterId, Error, Plan, Target, Timeline};
+use crate::{Branches, ClusterId, Error, Plan, Target, Timeline};
 
 /// A cluster that kept running during a drill has outlived the copy after this long.
 const DRILL_SURVIVAL_MS_MIN: i64 = 5 * 60_000;

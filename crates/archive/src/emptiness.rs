@@ -4,9 +4,10 @@
 //! location is empty if it holds only text files, besides the directories that file systems add.
 
 use crate::format::Name;
+use crate::model::cluster_of_directory;
 use crate::store::is_temporary;
 use crate::store::listing::MASKED;
-use crate::{Archive, ClusterId, Error};
+use crate::{Archive, Error};
 
 /// The directories of file systems and file servers, besides hidden ones such as `.snapshot`.
 const SYSTEM_DIRECTORIES: [&str; 8] = [
@@ -82,7 +83,7 @@ impl Archive {
 /// Returns whether the catalog has accounted for a file.
 fn is_own(key: &str) -> bool {
     key.split_once('/').is_some_and(|(directory, name)| {
-        ClusterId::from_directory(directory).is_some() && (Name::parse(name).is_some() || is_temporary(name))
+        cluster_of_directory(directory).is_some() && (Name::parse(name).is_some() || is_temporary(name))
     })
 }
 

@@ -10,7 +10,7 @@ use crate::store::Object;
 use crate::{ClusterId, Defect, Location, Target, Timeline, retention};
 
 /// The cluster of the fixture.
-pub(crate) const CLUSTER: ClusterId = ClusterId(*b"0123456789abcdef");
+pub(crate) const CLUSTER: ClusterId = ClusterId(u128::from_be_bytes(*b"0123456789abcdef"));
 
 /// Decodes the frame of a file named `cluster`.
 pub fn file(bytes: &[u8]) -> bool {

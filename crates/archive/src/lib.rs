@@ -35,15 +35,16 @@ mod timeline;
 mod uptime;
 mod write;
 
+use quorate_settings::ClusterId;
+
 pub use self::archive::Archive;
-pub use self::branch::Head;
+pub use self::branch::{Branches, Head};
 pub use self::catalog::Catalog;
 pub use self::error::{Defect, Error, FileError};
 pub use self::format::FORMAT_VERSION;
 pub use self::location::{Credentials, Location, Options};
 pub use self::model::{
-    ClusterId, Digest, Entry, Gap, Moment, Parent, Progress, Range, Segment, SegmentFile, SnapshotFile,
-    format_time,
+    Digest, Entry, Gap, Moment, Parent, Progress, Range, Segment, SegmentFile, SnapshotFile, format_time,
 };
 pub use self::read::{LogReader, SnapshotReader};
 pub use self::retention::Pruned;

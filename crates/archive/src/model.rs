@@ -1,58 +1,15 @@
 //! The plain values of the API. Times are cluster time, in milliseconds since the Unix epoch.
 
 use std::fmt;
-use std::str::FromStr;
 
 use bytes::Bytes;
 
-use crate::Error;
+use crate::ClusterId;
 use crate::format::Name;
 
-/// A cluster's id, most significant byte first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ClusterId(pub [u8; 16]);
-
-impl ClusterId {
-    /// Parses the name of a cluster's directory, which has only one spelling.
-    pub(crate) fn from_directory(name: &str) -> Option<ClusterId> {
-        name.parse().ok().filter(|id: &ClusterId| id.to_string() == name)
-    }
-}
-
-impl From<u128> for ClusterId {
-    fn from(id: u128) -> ClusterId {
-        ClusterId(id.to_be_bytes())
-    }
-}
-
-impl From<ClusterId> for u128 {
-    fn from(id: ClusterId) -> u128 {
-        u128::from_be_bytes(id.0)
-    }
-}
-
-impl fmt::Display for ClusterId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", u128::from(*self))
-    }
-}
-
-impl fmt::Debug for ClusterId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
-impl FromStr for ClusterId {
-    type Err = Error;
-
-    fn from_str(text: &str) -> Result<ClusterId, Error> {
-        let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let id = u128::from_str_radix(text, 16).ok().filter(|_| is_hex);
-        id.map(ClusterId::from).ok_or_else(|| Error::Input {
-            reason: format!("invalid cluster id {text:?}: expected 32 hexadecimal digits"),
-        })
-    }
+/// Parses the name of a cluster's directory, which has only one spelling.
+pub(crate) fn cluster_of_directory(name: &str) -> Option<ClusterId> {
+    name.parse().ok().filter(|id: &ClusterId| id.to_string() == name)
 }
 
 /// A committed entry of the Raft log.

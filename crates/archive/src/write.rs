@@ -10,10 +10,11 @@ use quorate_mutations::Mutation;
 use crate::branch::CLOSING_INDEX;
 use crate::format::body::{self, ClusterRecord};
 use crate::format::{GAPS, LOG, Name, PART_BYTES, PARTS, SNAPSHOTS, Upload, frame};
+use crate::model::cluster_of_directory;
 use crate::store::Object;
 use crate::{
-    Archive, ClusterId, Defect, Digest, Entry, Error, Gap, Moment, Parent, SegmentFile, SnapshotFile,
-    Timeline,
+    Archive, Branches, ClusterId, Defect, Digest, Entry, Error, Gap, Moment, Parent, SegmentFile,
+    SnapshotFile, Timeline,
 };
 
 /// The payload size at which a writer should start another segment. Readers hold several segments in memory.
@@ -130,7 +131,7 @@ impl Archive {
     async fn record_other_clusters(&self, own: ClusterId, replaced: &[ClusterId]) -> Result<(), Error> {
         // Their files may be private to another user. Readers then compare timestamps.
         let names = self.store.list_root().await.unwrap_or_default();
-        let listed = names.iter().filter_map(|name| ClusterId::from_directory(name));
+        let listed = names.iter().filter_map(|name| cluster_of_directory(name));
         let others: BTreeSet<_> =
             listed.chain(replaced.iter().copied()).filter(|other| *other != own).collect();
         for cluster in others {

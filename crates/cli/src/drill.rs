@@ -15,6 +15,7 @@ use quorate_recovery::backup::Contents;
 use quorate_recovery::{Lineage, Stage};
 use quorate_replay::{ArchiveSource, stage_archive, summary};
 use quorate_server::{ArchiveStatus, Hooks, ServeOptions, Started};
+use quorate_settings::ClusterId;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -62,7 +63,7 @@ struct Source {
     location: String,
     /// `None` for a backup file.
     archive: Option<quorate_archive::Options>,
-    cluster: Option<u128>,
+    cluster: Option<ClusterId>,
     /// Set if the location is the archive of this host's node, and no cluster is selected.
     own: Option<OwnArchive>,
     moment: Moment,
@@ -163,7 +164,7 @@ impl Source {
         let source = open(self.cluster.or(own))?;
         if let Some(own) = own.filter(|_| open(None).is_err()) {
             progress.note(&format!(
-                "the archive holds several clusters, so a restore of this one needs --cluster {own:032x}"
+                "the archive holds several clusters, so a restore of this one needs --cluster {own}"
             ));
         }
         if source.is_empty() {
@@ -180,7 +181,7 @@ impl Source {
 
 /// What the running node knows of its archive. That may also hold earlier clusters, whose backups prove nothing.
 struct OwnArchive {
-    cluster: u128,
+    cluster: ClusterId,
     error: Option<String>,
 }
 
@@ -191,8 +192,8 @@ impl OwnArchive {
             Endpoint::of(&node, &node.admin_port()?, None, &TlsArgs::default()).ok()?.client(STATUS_TIMEOUT);
         let ArchiveStatus { cluster, error, .. } = client.send("GET", "/v1/archive", None).ok()?;
         // After a rollback, the backups continue under another id.
-        let id = cluster.or_else(|| Some(client.status().ok()?.cluster))?;
-        Some(OwnArchive { cluster: u128::from_str_radix(&id, 16).ok().filter(|id| *id != 0)?, error })
+        let id = cluster.or_else(|| client.status().ok()?.cluster.parse().ok())?;
+        Some(OwnArchive { cluster: id.known()?, error })
     }
 }
 
@@ -258,7 +259,7 @@ fn first_signal() -> std::io::Result<impl Future<Output = ()>> {
 fn report(args: &DrillArgs, source: &Path, drill: &Drill) {
     let Drill { lineage, contents, memory_bytes, .. } = drill;
     if args.json {
-        let parent = lineage.parent.map(|parent| format!("{parent:032x}"));
+        let parent = lineage.parent;
         return print_contents(
             true,
             source,

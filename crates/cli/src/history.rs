@@ -9,6 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use clap::Args;
 use quorate_recovery::replay::{Call, Cause, Data, Key, Observer, Position, Replay, Step};
+use quorate_settings::ClusterId;
 use serde_json::json;
 
 use crate::endpoint::AdminArgs;
@@ -71,7 +72,7 @@ pub(crate) fn run(args: &HistoryArgs) -> Result<(), Failure> {
     let (spans, mut start) = replay::spans_since(source, args.since.as_ref(), progress)?;
     let mut history = History {
         args,
-        cluster: 0,
+        cluster: ClusterId::NONE,
         first_abandoned: None,
         known: BTreeMap::new(),
         lines: Vec::new(),
@@ -86,7 +87,7 @@ pub(crate) fn run(args: &HistoryArgs) -> Result<(), Failure> {
         let (name, to) = (source.name(), format_time(span.end_ms));
         // A position names a write only together with its cluster.
         progress.note(&format!(
-            "reading {name} from {from} to {to} (entry {}) of cluster {:032x}",
+            "reading {name} from {from} to {to} (entry {}) of cluster {}",
             span.last, span.cluster
         ));
         history.follow(source, span, &mut replay, progress)?;
@@ -118,7 +119,7 @@ fn state_at(
 struct History<'a> {
     args: &'a HistoryArgs,
     /// The cluster whose log is being read, and its first entry whose position needs that id.
-    cluster: u128,
+    cluster: ClusterId,
     first_abandoned: Option<u64>,
     /// The databases that have the key, with its expiry time.
     known: BTreeMap<u8, Option<i64>>,
@@ -193,7 +194,7 @@ impl Observer for History<'_> {
 struct Write<'a> {
     position: Position,
     /// Its cluster, if a restore or a rollback has left the write behind.
-    abandoned_in: Option<u128>,
+    abandoned_in: Option<ClusterId>,
     time_ms: u64,
     node: Option<u32>,
     db: u8,
@@ -205,7 +206,7 @@ struct Write<'a> {
 impl<'a> Write<'a> {
     /// Formats its position or its entry so that no other cluster's is meant.
     fn qualified(&self, place: impl std::fmt::Display) -> String {
-        self.abandoned_in.map_or_else(|| place.to_string(), |cluster| format!("{place}@{cluster:032x}"))
+        self.abandoned_in.map_or_else(|| place.to_string(), |cluster| format!("{place}@{cluster}"))
     }
 
     /// Returns the command, and those commands of its script that may have changed the key.

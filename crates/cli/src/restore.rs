@@ -5,13 +5,13 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, anyhow};
+use anyhow::anyhow;
 use clap::Args;
-use quorate_archive::ClusterId;
 use quorate_recovery::backup::Contents;
 use quorate_recovery::{Lineage, Restore, Stage};
 use quorate_replay::{ArchiveSource, stage_archive, summary};
 use quorate_server::{LogEngine, ServeOptions};
+use quorate_settings::ClusterId;
 use serde_json::{Value, json};
 
 use crate::backup::{backup_failure, print_contents};
@@ -42,8 +42,8 @@ pub(crate) struct RestoreArgs {
     stage: bool,
     /// For an archive: the cluster to restore, if it holds several. For a backup file: the id of the new cluster, as
     /// printed when its first node was restored.
-    #[arg(long, value_name = "ID", value_parser = cluster_id)]
-    cluster: Option<u128>,
+    #[arg(long, value_name = "ID")]
+    cluster: Option<ClusterId>,
     /// Do not restore users and passwords. The new cluster has no password until you set one.
     #[arg(long)]
     without_users: bool,
@@ -60,10 +60,6 @@ pub(crate) struct RestoreArgs {
     /// The new node, as for `quorate serve`: its number, peers, data directory and log.
     #[command(flatten)]
     node: ServeArgs,
-}
-
-fn cluster_id(text: &str) -> anyhow::Result<u128> {
-    text.parse::<ClusterId>().ok().map(u128::from).context("expected a cluster id of 32 hexadecimal digits")
 }
 
 /// Prepares a node's data directory from an archive or a backup file.
@@ -131,7 +127,7 @@ fn from_archive(args: &RestoreArgs, location: &str, options: &ServeOptions) -> R
     print_staged(args, options, restored.lineage, &restored.contents, more);
     if !args.json {
         output::line(&format!(
-            "to restore exactly this state on another node, use --to {} --cluster {:032x}{}",
+            "to restore exactly this state on another node, use --to {} --cluster {}{}",
             restored.exact,
             restored.cluster,
             if args.reset_time { " --reset-time" } else { "" }
@@ -174,7 +170,7 @@ fn print_staged(
     }
     if args.json {
         more["fingerprint"] = json!(format!("{:016x}", lineage.fingerprint));
-        more["parent"] = json!(lineage.parent.map(|parent| format!("{parent:032x}")));
+        more["parent"] = json!(lineage.parent);
         return print_contents(true, &args.file, contents, more);
     }
     output::line(&summary(lineage, contents));
@@ -204,7 +200,7 @@ fn write_node(args: &RestoreArgs, options: &ServeOptions) -> Result<(), Failure>
         data_dir: options.data_dir.clone(),
         number,
         peers: options.peers.clone(),
-        cluster: args.cluster,
+        cluster: args.cluster.map(|id| id.0),
         users: !args.without_users,
         settings: !args.without_settings,
         log_engine: match options.log_engine {
@@ -214,7 +210,7 @@ fn write_node(args: &RestoreArgs, options: &ServeOptions) -> Result<(), Failure>
         segment_bytes: options.segment_bytes,
     };
     let restored = restore.from_file(&args.file).map_err(|e| backup_failure(&args.file, e))?;
-    let cluster = format!("{:032x}", restored.cluster);
+    let cluster = ClusterId(restored.cluster);
     print_contents(args.json, &args.file, &restored.contents, json!({ "cluster": cluster }));
     if !args.json {
         output::line(&format!(

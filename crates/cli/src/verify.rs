@@ -17,6 +17,7 @@ use clap::Args;
 use quorate_archive::ENTRY_INTERVAL_MS_MAX;
 use quorate_recovery::backup;
 use quorate_recovery::replay::{Entry, LogId, Replay, is_state_check};
+use quorate_settings::ClusterId;
 use serde_json::{Value, json};
 
 use crate::backup::{backup_failure, last_entry_json, print_backup, print_last_entry};
@@ -97,9 +98,9 @@ struct Verifier<'a> {
     counts: Counts,
     problems: Vec<String>,
     /// The replay's digests whose records have not been read yet, by cluster and index.
-    computed: BTreeMap<(u128, u64), u64>,
+    computed: BTreeMap<(ClusterId, u64), u64>,
     /// The entries of each cluster that have been read, or that precede `--since`.
-    read: Vec<(u128, Range<u64>)>,
+    read: Vec<(ClusterId, Range<u64>)>,
     /// The time of the last snapshot that was reached.
     resume_ms: Option<u64>,
     /// The entry of the oldest snapshot, if retention has overtaken the verification.
@@ -300,7 +301,7 @@ impl Verifier<'_> {
                     first < covered || segments.get(at + 1).is_some_and(|next| next.first.index < end);
                 covered = covered.max(end);
                 let was_read = self.read.iter().any(|(cluster, read)| {
-                    *cluster == u128::from(timeline.cluster()) && read.start.max(first) < read.end.min(end)
+                    *cluster == timeline.cluster() && read.start.max(first) < read.end.min(end)
                 });
                 if (overlaps || !was_read) && Some(segment.last.index) > expired {
                     let checked = source.check_segment(timeline, segment);
@@ -362,7 +363,7 @@ impl Verifier<'_> {
             let span = |span: &Span| {
                 let first = span.snapshots.first().filter(|_| !span.from_empty);
                 json!({
-                    "cluster": format!("{:032x}", span.cluster),
+                    "cluster": span.cluster,
                     "first": first.map(|first| json!({ "index": first.index, "time_ms": first.time_ms })),
                     "last": { "index": span.last, "time_ms": span.end_ms },
                 })
@@ -382,12 +383,12 @@ impl Verifier<'_> {
             output::line(&object.to_string());
         } else {
             for span in self.source.spans() {
-                output::line(&format!("cluster {:032x}: archived from {span}", span.cluster));
+                output::line(&format!("cluster {}: archived from {span}", span.cluster));
             }
             print_last_entry(self.last_entry);
             for span in self.source.other_spans() {
                 output::line(&format!(
-                    "cluster {:032x}: not verified without --cluster; archived from {span}",
+                    "cluster {}: not verified without --cluster; archived from {span}",
                     span.cluster
                 ));
             }

@@ -27,10 +27,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("service", &[]),
     ("tls", &["service"]),
     ("client", &["resp", "tls"]),
-    ("archive", &["mutations", "service", "tls"]),
+    ("archive", &["mutations", "service", "settings", "tls"]),
     ("raft", &["mutations", "raft-types", "service", "settings", "storage", "tls"]),
     ("machine", &["commands", "keyspace", "mutations", "raft-types", "resp"]),
-    ("recovery", &["commands", "keyspace", "machine", "raft-types", "resp", "storage"]),
+    ("recovery", &["commands", "keyspace", "machine", "raft-types", "resp", "settings", "storage"]),
     (
         "engine",
         &[
@@ -64,7 +64,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("connection", &["engine", "resp", "tls"]),
-    ("replay", &["archive", "recovery"]),
+    ("replay", &["archive", "recovery", "settings"]),
     ("migrate", &["client", "commands", "keyspace", "resp", "settings", "tls"]),
     (
         "server",

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::FutureExt;
+use quorate_settings::ClusterId;
 use quorate_storage::{NodeId, crc32c};
 use tokio::io::{join, sink};
 
@@ -121,7 +122,7 @@ pub fn memberships(bytes: &[u8]) -> bool {
 
 /// Runs both sides of the handshake on the input, after fixing its checksum.
 pub fn handshakes(bytes: &[u8]) -> bool {
-    let me = PeerIdentity { cluster: 5, node: NodeId(1), incarnation: 3 };
+    let me = PeerIdentity { cluster: ClusterId(5), node: NodeId(1), incarnation: 3 };
     let sealed = |at: usize| {
         let mut bytes = bytes.to_vec();
         if let Some((head, rest)) = bytes.split_at_mut_checked(at)

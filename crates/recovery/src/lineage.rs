@@ -4,6 +4,7 @@ use std::fmt;
 
 use quorate_keyspace::Seed;
 use quorate_raft_types::{Members, membership};
+use quorate_settings::{ClusterId, id_as_number};
 use quorate_storage::Manifest;
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +16,8 @@ const CLUSTER_LABEL: &str = "cluster";
 #[non_exhaustive]
 pub struct Lineage {
     /// The cluster whose archive or data directory was restored; `None` for another backup file.
-    pub parent: Option<u128>,
+    #[serde(default, with = "id_as_number")]
+    pub parent: Option<ClusterId>,
     /// The branch point: the last entry of the parent that the state includes completely. If it also includes a part of
     /// the next entry, the new cluster's first snapshot has that entry's index.
     pub index: u64,
@@ -51,15 +53,15 @@ pub(crate) fn fingerprint(name: &str, users: bool, settings: bool) -> u64 {
 }
 
 /// Records in the members of a backup which cluster it comes from.
-pub(crate) fn set_parent(members: &mut Members, cluster: u128) {
+pub(crate) fn set_parent(members: &mut Members, cluster: ClusterId) {
     for node in members.nodes.values_mut() {
-        node.labels.push((CLUSTER_LABEL.to_owned(), format!("{cluster:032x}")));
+        node.labels.push((CLUSTER_LABEL.to_owned(), cluster.to_string()));
     }
 }
 
 /// Returns the cluster that a backup names.
-pub(crate) fn parent_of(backup: &Manifest) -> Option<u128> {
+pub(crate) fn parent_of(backup: &Manifest) -> Option<ClusterId> {
     let (_, members) = membership::decode_stored(&backup.membership).ok()?;
     let (_, id) = members.nodes.values().next()?.labels.iter().rfind(|(name, _)| name == CLUSTER_LABEL)?;
-    u128::from_str_radix(id, 16).ok()
+    id.parse().ok()
 }

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use quorate_commands::{Flag, StateDecoder};
 use quorate_keyspace::Millis;
 use quorate_raft_types::{Committed, Members, Payload, membership};
+use quorate_settings::ClusterId;
 use quorate_storage::{Disk, EntryKind, Manifest, RealDisk, SnapshotReader, SnapshotStore, SnapshotStream};
 pub use quorate_storage::{Entry, LogId};
 
@@ -277,7 +278,7 @@ impl Replay {
     }
 
     /// Makes the backup file name the cluster that the state comes from.
-    pub(crate) fn set_parent(&mut self, cluster: u128) {
+    pub(crate) fn set_parent(&mut self, cluster: ClusterId) {
         if let Ok((id, mut members)) = membership::decode_stored(&self.membership) {
             crate::lineage::set_parent(&mut members, cluster);
             self.membership = membership::encode_stored(id, &members).into();

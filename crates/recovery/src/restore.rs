@@ -11,6 +11,7 @@ use quorate_machine::log::origins::Origins;
 use quorate_machine::state::machine::{self, Replicated};
 use quorate_machine::state::voter_memory::VoterMemory;
 use quorate_raft_types::{LeaderId, LogId, Members, NodeId, NodeInfo, membership};
+use quorate_settings::ClusterId;
 use quorate_storage::{
     DataDir, DataDirOptions, LogEngineKind, LogOptions, RealDisk, SnapshotInfo, SnapshotReader,
     SnapshotStore, SnapshotWriter, Staged, Staging, TakeOverFiles,
@@ -90,7 +91,7 @@ impl Restore {
             quorate_storage::Lineage::store(&*disk, Some(lineage.into()))?;
         }
         // From here on it is a node of the new cluster.
-        directory.set_cluster_id(cluster)?;
+        directory.set_cluster_id(ClusterId(cluster))?;
         Ok(Restored {
             cluster,
             contents: Contents {
@@ -117,7 +118,7 @@ impl Restore {
         let with_fingerprint = |id: u128| (id & !u128::from(u32::MAX)) | fingerprint;
         match self.cluster {
             Some(given) if with_fingerprint(given) == given => Ok(given),
-            Some(given) => Err(BackupError::OtherCluster { given: format!("{given:032x}") }),
+            Some(given) => Err(BackupError::OtherCluster { given: ClusterId(given).to_string() }),
             None => {
                 // The hasher's keys come from the operating system, and differ each time.
                 let seeds = || RandomState::new().hash_one(());
@@ -180,7 +181,7 @@ impl FirstSnapshot {
     /// The snapshot cannot be written.
     pub fn of_take_over(
         state: Replay,
-        parent: u128,
+        parent: ClusterId,
         members: &Members,
         snapshots: &SnapshotStore,
         files: &TakeOverFiles,
@@ -191,7 +192,7 @@ impl FirstSnapshot {
         let position = first_position(last.index);
         let membership = membership::encode_stored(position, members).into();
         files.keep_state(write_state(&replicated, snapshots)?, position, membership, time_ms)?;
-        let fingerprint = fingerprint(&format!("{parent:032x} {last}"), true, true);
+        let fingerprint = fingerprint(&format!("{parent} {last}"), true, true);
         Ok(Lineage { parent: Some(parent), index: last.index, time_ms, fingerprint })
     }
 

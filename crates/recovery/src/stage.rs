@@ -9,6 +9,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_settings::ClusterId;
 use quorate_storage::{DirLock, Disk, RealDisk, SnapshotReader, Staged, Staging};
 
 use crate::backup::{BackupError, Contents, contents, verify};
@@ -101,7 +102,11 @@ impl Stage {
     ///
     /// # Errors
     /// The backup is corrupt, or the copy cannot be written.
-    pub fn stage_copy(&self, backup: &mut dyn Read, parent: Option<u128>) -> Result<Lineage, BackupError> {
+    pub fn stage_copy(
+        &self,
+        backup: &mut dyn Read,
+        parent: Option<ClusterId>,
+    ) -> Result<Lineage, BackupError> {
         let copy = self.staging.copy_in(backup)?;
         copy.verify()?;
         let Contents { id, index, time_ms, .. } = contents(copy.info(), None);
@@ -117,12 +122,12 @@ impl Stage {
     pub fn stage_replayed(
         &self,
         file: &Path,
-        parent: u128,
+        parent: ClusterId,
         requests: Option<u32>,
     ) -> Result<Lineage, BackupError> {
         let replayed = SnapshotReader::open_file(file)?;
         let Contents { index, time_ms, .. } = contents(replayed.info(), None);
-        let position = format!("{parent:032x} {index} {requests:?}");
+        let position = format!("{parent} {index} {requests:?}");
         let branch = index.saturating_sub(u64::from(requests.is_some()));
         let rewound = self.rewound(replayed)?;
         self.commit(rewound.as_deref().or(Some(file)), &position, Some(parent), branch, time_ms)
@@ -145,7 +150,7 @@ impl Stage {
         &self,
         file: Option<&Path>,
         name: &str,
-        parent: Option<u128>,
+        parent: Option<ClusterId>,
         index: u64,
         time_ms: u64,
     ) -> Result<Lineage, BackupError> {

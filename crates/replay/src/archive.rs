@@ -7,10 +7,11 @@ use std::path::Path;
 
 use anyhow::{Context, anyhow};
 use quorate_archive::{
-    Archive, Catalog, ClusterId, Defect, Error, Location, LogReader, Options, SegmentFile, SnapshotReader,
-    Target, Timeline,
+    Archive, Catalog, Defect, Error, Location, LogReader, Options, SegmentFile, SnapshotReader, Target,
+    Timeline,
 };
 use quorate_recovery::replay::{Entry, LogId};
+use quorate_settings::ClusterId;
 use tokio::runtime::Runtime;
 
 use crate::failure::{Code, Failure};
@@ -27,7 +28,7 @@ pub struct ArchiveSource {
     spans: Vec<Span>,
     cursor: RefCell<Option<Cursor>>,
     /// The state digests in the segments that were read, by cluster and index.
-    digests: RefCell<BTreeMap<(u128, u64), u64>>,
+    digests: RefCell<BTreeMap<(ClusterId, u64), u64>>,
     /// Downloads and decompresses while the calling thread replays.
     runtime: Runtime,
 }
@@ -35,7 +36,7 @@ pub struct ArchiveSource {
 /// The position of sequential log reads.
 struct Cursor {
     /// The cluster and the last entry of the span.
-    span: (u128, u64),
+    span: (ClusterId, u64),
     reader: LogReader,
     /// The entries that were read last. A replay may stop among them and continue.
     entries: Vec<Entry>,
@@ -48,12 +49,12 @@ impl ArchiveSource {
     pub fn open(
         location: &str,
         options: &Options,
-        cluster: Option<u128>,
+        cluster: Option<ClusterId>,
         moment: &Moment,
     ) -> Result<Self, Failure> {
         let cluster = if let Moment::In(named, _) = moment { Some(*named) } else { cluster };
         ArchiveSource::list(&location.parse().map_err(failure)?, options, |catalog| {
-            cluster.map(ClusterId::from).or_else(|| catalog.any_with(target_of(moment.stop()?)))
+            cluster.or_else(|| catalog.any_with(target_of(moment.stop()?)))
         })
     }
 
@@ -95,8 +96,8 @@ impl ArchiveSource {
     }
 
     /// Returns the id under which a running cluster archives.
-    pub fn branch_of(&self, cluster: u128) -> u128 {
-        self.catalog.newest_branch(cluster.into()).into()
+    pub fn branch_of(&self, cluster: ClusterId) -> ClusterId {
+        self.catalog.newest_branch(cluster)
     }
 
     /// Returns the history of the clusters that are not read.
@@ -110,7 +111,7 @@ impl ArchiveSource {
         for span in self.other_spans() {
             let cluster = span.cluster;
             progress.note(&format!(
-                "the archive also holds {span} of another cluster; --cluster {cluster:032x} selects it"
+                "the archive also holds {span} of another cluster; --cluster {cluster} selects it"
             ));
         }
     }
@@ -126,14 +127,14 @@ impl ArchiveSource {
     }
 
     /// Returns the digest that the cluster computed after an entry, if a segment that records it has been read.
-    pub fn recorded_digest(&self, cluster: u128, index: u64) -> Option<u64> {
+    pub fn recorded_digest(&self, cluster: ClusterId, index: u64) -> Option<u64> {
         self.digests.borrow().get(&(cluster, index)).copied()
     }
 
     /// Verifies the checksums of one segment.
     pub fn check_segment(&self, timeline: &Timeline, file: &SegmentFile) -> Result<(), Failure> {
         let segment = self.runtime.block_on(self.archive.check_segment(timeline, file)).map_err(failure)?;
-        self.record_digests(timeline.cluster().into(), &segment.digests);
+        self.record_digests(timeline.cluster(), &segment.digests);
         Ok(())
     }
 
@@ -165,14 +166,13 @@ impl ArchiveSource {
         Ok((timeline, file.with_context(|| format!("{} has no snapshot {}", self.name(), snapshot.id))?))
     }
 
-    fn record_digests(&self, cluster: u128, digests: &[quorate_archive::Digest]) {
+    fn record_digests(&self, cluster: ClusterId, digests: &[quorate_archive::Digest]) {
         self.digests.borrow_mut().extend(digests.iter().map(|one| ((cluster, one.index), one.digest)));
     }
 
     fn timeline(&self, span: &Span) -> Result<&Timeline, Failure> {
-        let timeline = self.catalog.timeline(span.cluster.into());
-        timeline
-            .ok_or_else(|| anyhow!("{} has no files of cluster {:032x}", self.name(), span.cluster).into())
+        let timeline = self.catalog.timeline(span.cluster);
+        timeline.ok_or_else(|| anyhow!("{} has no files of cluster {}", self.name(), span.cluster).into())
     }
 
     /// Returns the span of the lineage that has a stop.
@@ -188,12 +188,10 @@ impl ArchiveSource {
     }
 
     /// Describes the clusters that have a stop, except one.
-    fn describe_covering(&self, stop: Stop, except: Option<u128>) -> Option<String> {
+    fn describe_covering(&self, stop: Stop, except: Option<ClusterId>) -> Option<String> {
         let covering = self.catalog.covering(target_of(stop)).map(Timeline::cluster);
-        let ids: Vec<_> = covering
-            .filter(|id| Some(u128::from(*id)) != except)
-            .map(|id| format!("--cluster {id}"))
-            .collect();
+        let ids: Vec<_> =
+            covering.filter(|id| Some(*id) != except).map(|id| format!("--cluster {id}")).collect();
         (!ids.is_empty()).then(|| {
             format!("another cluster in the archive has {stop}: select it with {}", ids.join(" or "))
         })
@@ -202,7 +200,7 @@ impl ArchiveSource {
     /// Returns the span with a target, and the last entry that a replay needs.
     fn plan(&self, target: Target) -> Result<(&Span, u64), Failure> {
         let (_, plan) = self.catalog.plan(self.cluster, target).map_err(failure)?;
-        let has_plan = |span: &&Span| span.cluster == u128::from(plan.cluster) && plan.last <= span.last;
+        let has_plan = |span: &&Span| span.cluster == plan.cluster && plan.last <= span.last;
         let span = self.spans.iter().find(has_plan).with_context(|| format!("cannot restore {target}"))?;
         Ok((span, plan.last))
     }
@@ -261,14 +259,14 @@ impl Source for ArchiveSource {
         Ok((span, stop))
     }
 
-    fn alternatives(&self, stop: Stop, cluster: u128) -> Option<String> {
+    fn alternatives(&self, stop: Stop, cluster: ClusterId) -> Option<String> {
         self.describe_covering(stop, Some(cluster))
     }
 
-    fn first_abandoned(&self, cluster: u128) -> Option<u64> {
+    fn first_abandoned(&self, cluster: ClusterId) -> Option<u64> {
         let mut first = None;
         for timeline in self.catalog.lineage(self.cluster).ok()? {
-            if u128::from(timeline.cluster()) == cluster {
+            if timeline.cluster() == cluster {
                 return first;
             }
             // The entry after the branch point is the parent's, as in `find`.
@@ -320,7 +318,7 @@ fn spans_of(timeline: &Timeline) -> Vec<Span> {
             bytes: file.bytes,
         });
         Span {
-            cluster: timeline.cluster().into(),
+            cluster: timeline.cluster(),
             from_empty: has_start && range.first.index == 0,
             snapshots: snapshots.collect(),
             last: range.last.index,

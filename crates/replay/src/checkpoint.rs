@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_recovery::replay::Replay;
+use quorate_settings::ClusterId;
 
 use crate::progress::Progress;
 use crate::stage::load_file;
@@ -29,9 +30,9 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    pub(crate) fn new(work: &Path, cluster: u128, download: &Path) -> Self {
+    pub(crate) fn new(work: &Path, cluster: ClusterId, download: &Path) -> Self {
         Self {
-            file: work.join(format!("checkpoint-{cluster:032x}")),
+            file: work.join(format!("checkpoint-{cluster}")),
             scratch: work.join("scratch"),
             download: download.to_owned(),
             next_index: 0,
@@ -93,8 +94,13 @@ mod tests {
     #[test]
     fn a_checkpoint_is_used_only_between_the_newest_snapshot_and_the_stop() {
         let at = |index: u64| Snapshot { id: String::new(), index, time_ms: index * 10, bytes: 0 };
-        let span =
-            Span { cluster: 1, from_empty: false, snapshots: vec![at(10), at(20)], last: 30, end_ms: 300 };
+        let span = Span {
+            cluster: ClusterId(1),
+            from_empty: false,
+            snapshots: vec![at(10), at(20)],
+            last: 30,
+            end_ms: 300,
+        };
         let before = |index| Stop::Before(Position { index, request: 1 });
         for (index, stop, expected) in [
             (25, Stop::After(30), true),

@@ -32,16 +32,16 @@ pub fn locate<'a>(
         let has_stop =
             |span: &&Span| span.cluster == *cluster && span.starts_before(stop) && span.reaches(stop);
         let span = source.spans().iter().find(has_stop).ok_or_else(|| {
-            let spans = source.spans().iter().map(|span| format!("{span} of cluster {:032x}", span.cluster));
+            let spans = source.spans().iter().map(|span| format!("{span} of cluster {}", span.cluster));
             let covered = spans.collect::<Vec<_>>().join(", and ");
-            anyhow!("{stop} of cluster {cluster:032x} is not in {}, which covers {covered}", source.name())
+            anyhow!("{stop} of cluster {cluster} is not in {}, which covers {covered}", source.name())
         })?;
         return Ok(Target { span, stop, flush: None });
     }
     // Without the latest entries, the last flush is unknown too.
     let (span, stop) = source.resolve(moment.stop())?;
     if let Some(others) = moment.stop().and_then(|stop| source.alternatives(stop, span.cluster)) {
-        progress.note(&format!("warning: using {stop} of cluster {:032x}; {others}", span.cluster));
+        progress.note(&format!("warning: using {stop} of cluster {}; {others}", span.cluster));
     }
     if *moment != Moment::BeforeLastFlush {
         return Ok(Target { span, stop, flush: None });

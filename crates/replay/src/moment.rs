@@ -9,8 +9,8 @@ use std::str::FromStr;
 use jiff::Timestamp;
 use jiff::civil;
 use jiff::tz::{Offset, TimeZone};
-use quorate_archive::ClusterId;
 use quorate_recovery::replay::Position;
+use quorate_settings::ClusterId;
 
 use crate::{Progress, Stop};
 
@@ -36,7 +36,7 @@ pub enum Moment {
     /// Before the last flush that removed keys.
     BeforeLastFlush,
     /// An entry or a position in the log of this cluster. Its relatives have other entries there.
-    In(u128, Box<Moment>),
+    In(ClusterId, Box<Moment>),
 }
 
 /// A time that a user gave.
@@ -104,7 +104,7 @@ impl Moment {
         let text = text.trim();
         let lower = text.to_ascii_lowercase();
         if let Some((place, cluster)) = lower.split_once('@').filter(|(place, _)| !place.is_empty()) {
-            let cluster = cluster.parse::<ClusterId>().map(u128::from).map_err(|_| InvalidMoment::Syntax)?;
+            let cluster = cluster.parse::<ClusterId>().map_err(|_| InvalidMoment::Syntax)?;
             return match Moment::parse(place, now, local)? {
                 place @ (Moment::Entry(_) | Moment::Before(_)) => Ok(Moment::In(cluster, Box::new(place))),
                 _ => Err(InvalidMoment::Syntax),
@@ -158,7 +158,7 @@ impl fmt::Display for Moment {
             Moment::Entry(index) => write!(f, "entry:{index}"),
             Moment::Before(position) => write!(f, "before:{position}"),
             Moment::BeforeLastFlush => f.write_str("before-flush"),
-            Moment::In(cluster, place) => write!(f, "{place}@{cluster:032x}"),
+            Moment::In(cluster, place) => write!(f, "{place}@{cluster}"),
         }
     }
 }

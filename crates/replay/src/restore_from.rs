@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::anyhow;
 use quorate_recovery::{Lineage, RestoreReport, RestoreSource, Stage};
+use quorate_settings::ClusterId;
 
 use crate::{
     ArchiveSource, Code, Failure, Moment, Progress, ProgressStyle, backup_failure, stage_archive, summary,
@@ -17,7 +18,7 @@ pub struct RestoreFrom {
     /// How to reach the archive.
     pub options: quorate_archive::Options,
     /// The cluster to restore, if the archive holds several.
-    pub cluster: Option<u128>,
+    pub cluster: Option<ClusterId>,
     /// The moment to restore. A relative time is already fixed, so a retry restores the same state.
     pub moment: Moment,
 }

@@ -5,6 +5,7 @@ use std::io::Read;
 
 use anyhow::anyhow;
 use quorate_recovery::replay::{Entry, Position};
+use quorate_settings::ClusterId;
 
 use crate::failure::Failure;
 use crate::format_time;
@@ -27,13 +28,13 @@ pub trait Source {
     fn read_log(&self, span: &Span, from: u64) -> Result<Vec<Entry>, Failure>;
 
     /// Describes the other clusters that have a stop, which was found in `cluster`.
-    fn alternatives(&self, _stop: Stop, _cluster: u128) -> Option<String> {
+    fn alternatives(&self, _stop: Stop, _cluster: ClusterId) -> Option<String> {
         None
     }
 
     /// Returns the first entry of a cluster whose position needs the cluster's id, because it would otherwise mean a
     /// relative's entry.
-    fn first_abandoned(&self, _cluster: u128) -> Option<u64> {
+    fn first_abandoned(&self, _cluster: ClusterId) -> Option<u64> {
         None
     }
 
@@ -63,7 +64,7 @@ pub trait Source {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Span {
     /// The id of the cluster whose log it is.
-    pub cluster: u128,
+    pub cluster: ClusterId,
     /// Whether the log starts at entry 0, so that a replay needs no snapshot.
     pub from_empty: bool,
     /// Oldest first.

@@ -10,6 +10,7 @@ use anyhow::{Context, anyhow};
 use quorate_recovery::backup::Contents;
 use quorate_recovery::replay::Replay;
 use quorate_recovery::{Lineage, Stage};
+use quorate_settings::ClusterId;
 
 use crate::checkpoint::Checkpoints;
 use crate::failure::{Code, Failure};
@@ -23,7 +24,7 @@ pub struct Restored {
     /// What the state holds.
     pub contents: Contents,
     /// The cluster whose log was replayed.
-    pub cluster: u128,
+    pub cluster: ClusterId,
     /// The moment as a position in that log. Its relatives have other entries at the same positions.
     pub exact: Moment,
     /// Whether the replay started from a checkpoint.
@@ -77,7 +78,7 @@ pub fn stage_archive(
 /// Describes a staged state in one line.
 pub fn summary(lineage: Lineage, contents: &Contents) -> String {
     let keys = contents.state.map_or(0, |counts| counts.keys);
-    let parent = lineage.parent.map(|parent| format!(" of cluster {parent:032x}")).unwrap_or_default();
+    let parent = lineage.parent.map(|parent| format!(" of cluster {parent}")).unwrap_or_default();
     format!("restored {keys} keys{parent} as of {}, {lineage}", format_time(lineage.time_ms))
 }
 

@@ -182,7 +182,7 @@ impl Collector for LocalNode {
             "Calls of Redis commands that Quorate does not support",
             metrics.unsupported_commands.values().sum(),
         )?;
-        w.health(&metrics, &facts.cluster)?;
+        w.health(&metrics, &facts.cluster_text())?;
         w.durability(self.node.durability())?;
         if let Some(archiver) = &self.archiver {
             w.archive(&archiver.status(), archiver.totals(), self.node.cluster_time_ms())?;

@@ -1,8 +1,8 @@
 //! The table of node settings: name, type, unit, default, bounds and description.
 //!
 //! Flags, environment variables, the configuration file, help, `docs/configuration.md`, the server's options and the
-//! defaults of the embedding API all derive from this table. The crate also has the `HOST:PORT` parser, terminal
-//! escaping and rounded sizes.
+//! defaults of the embedding API all derive from this table. The crate also has the `HOST:PORT` parser, the cluster
+//! id, terminal escaping and rounded sizes.
 //!
 //! List syntax and checks across settings are in `quorate-server` and `quorate-cli`. Cluster settings (`CONFIG SET`)
 //! are in `quorate-commands`.
@@ -15,6 +15,7 @@ compile_error!("unsupported operating system: Quorate needs Linux, or macOS for 
 
 mod address;
 mod choices;
+mod cluster_id;
 mod generate;
 mod number;
 mod printable;
@@ -24,6 +25,7 @@ mod table;
 
 pub use self::address::{AddressError, HostPort};
 pub use self::choices::*;
+pub use self::cluster_id::{ClusterId, InvalidClusterId, id_as_number};
 pub use self::number::{Bounds, InvalidNumber, Number, OutOfBounds, Unit};
 pub use self::printable::printable;
 pub use self::row::Row;

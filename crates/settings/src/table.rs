@@ -299,7 +299,7 @@ settings! {
         /// before-flush. Defaults to the latest. Remove it after the restore.
         RESTORE_TO: Unset = "restore-to", () => restore_to: Option<String> as MOMENT;
         /// Id of the cluster to restore, if the archive holds several. Remove it after the restore.
-        RESTORE_CLUSTER: Unset = "restore-cluster", () => restore_cluster: Option<u128> as CLUSTER_ID;
+        RESTORE_CLUSTER: Unset = "restore-cluster", () => restore_cluster: Option<ClusterId> as CLUSTER_ID;
         /// How long a node keeps the snapshot and the log that are needed to undo a FLUSHALL or FLUSHDB, while
         /// disk space allows. It needs no archive. 0s disables it.
         FLUSH_HOLD: Number = "flush-hold", 6 * 3_600_000, Millis.from(0) => flush_hold_ms: u64;

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use quorate_settings::ClusterId;
+
 use crate::{
     DirLock,
     codec::{self, Kind},
@@ -27,7 +29,7 @@ pub struct ArchiveMarker {
 impl ArchiveMarker {
     /// Returns whether the marker names this cluster and location.
     #[must_use]
-    pub fn names(&self, cluster: u128, location: &str) -> bool {
+    pub fn names(&self, cluster: ClusterId, location: &str) -> bool {
         let bytes = disk::read(self.disk.as_ref(), PATH).unwrap_or_default();
         codec::decode::<MarkerV1>(KIND, &bytes, PATH).is_ok_and(|stored| stored == to_v1(cluster, location))
     }
@@ -36,7 +38,7 @@ impl ArchiveMarker {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn store(&self, cluster: u128, location: &str) -> Result<(), Error> {
+    pub fn store(&self, cluster: ClusterId, location: &str) -> Result<(), Error> {
         if self.names(cluster, location) {
             return Ok(());
         }
@@ -45,7 +47,7 @@ impl ArchiveMarker {
     }
 }
 
-fn to_v1(cluster: u128, location: &str) -> MarkerV1 {
+fn to_v1(cluster: ClusterId, location: &str) -> MarkerV1 {
     (cluster.to_le_bytes(), location.to_owned())
 }
 
@@ -58,10 +60,10 @@ mod tests {
     fn the_marker_names_one_cluster_and_location_in_a_pinned_format() {
         let disk = Arc::new(SimDisk::new(1));
         let marker = ArchiveMarker { disk: disk.clone(), _lock: DirLock::take(disk.as_ref()).unwrap() };
-        assert!(!marker.names(5, "/a"));
-        marker.store(5, "/a").unwrap();
+        assert!(!marker.names(ClusterId(5), "/a"));
+        marker.store(ClusterId(5), "/a").unwrap();
         assert_eq!(
-            [(5, "/a"), (6, "/a"), (5, "/b")].map(|(id, at)| marker.names(id, at)),
+            [(5, "/a"), (6, "/a"), (5, "/b")].map(|(id, at)| marker.names(ClusterId(id), at)),
             [true, false, false]
         );
 

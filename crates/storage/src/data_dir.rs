@@ -17,6 +17,8 @@
 
 use std::{io, sync::Arc};
 
+use quorate_settings::ClusterId;
+
 use crate::{
     archive_marker::ArchiveMarker,
     corrupt_tail::CorruptTail,
@@ -187,12 +189,11 @@ impl DataDir {
     ///
     /// # Errors
     /// [`Error::Identity`] if the directory belongs to another cluster.
-    pub fn set_cluster_id(&mut self, cluster_id: u128) -> Result<(), Error> {
+    pub fn set_cluster_id(&mut self, cluster_id: ClusterId) -> Result<(), Error> {
         match self.identity.cluster_id {
             Some(found) if found == cluster_id => return Ok(()),
             Some(found) => {
-                let (expected, found) =
-                    (format!("cluster {cluster_id:032x}"), format!("cluster {found:032x}"));
+                let (expected, found) = (format!("cluster {cluster_id}"), format!("cluster {found}"));
                 return Err(Error::Identity { expected, found });
             }
             None => {}

@@ -3,6 +3,7 @@
 //! It is a [`codec`](crate::codec) frame with magic `QRIDENTI`, replaced atomically while the data directory is locked.
 
 use bincode::{Decode, Encode};
+use quorate_settings::ClusterId;
 
 use crate::{
     codec::{self, Kind},
@@ -18,7 +19,7 @@ pub(crate) const IDENTITY: Kind = Kind { magic: b"QRIDENTI", version: 1 };
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster that the node belongs to, once it has been formed or joined.
-    pub cluster_id: Option<u128>,
+    pub cluster_id: Option<ClusterId>,
     /// The node.
     pub node_id: NodeId,
     /// Incremented each time the data directory is opened, and durable before the node sends anything.
@@ -35,7 +36,7 @@ struct IdentityV1 {
 impl Identity {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, Error> {
         let stored = IdentityV1 {
-            cluster_id: self.cluster_id.map(u128::to_le_bytes),
+            cluster_id: self.cluster_id.map(ClusterId::to_le_bytes),
             node_id: self.node_id.0,
             incarnation: self.incarnation,
         };
@@ -45,7 +46,7 @@ impl Identity {
     pub(crate) fn decode(bytes: &[u8], file: &str) -> Result<Self, Error> {
         let stored: IdentityV1 = codec::decode(IDENTITY, bytes, file)?;
         Ok(Self {
-            cluster_id: stored.cluster_id.map(u128::from_le_bytes),
+            cluster_id: stored.cluster_id.map(ClusterId::from_le_bytes),
             node_id: NodeId(stored.node_id),
             incarnation: stored.incarnation,
         })

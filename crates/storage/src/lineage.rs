@@ -5,6 +5,8 @@
 
 use std::io;
 
+use quorate_settings::ClusterId;
+
 use crate::{
     codec::{self, Kind},
     disk::{self, Disk},
@@ -20,7 +22,7 @@ pub(crate) type LineageV1 = (Option<[u8; 16]>, u64, u64, u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lineage {
     /// The cluster whose archive was restored; `None` for a backup file.
-    pub parent: Option<u128>,
+    pub parent: Option<ClusterId>,
     /// The last entry of the parent that the state includes completely.
     pub index: u64,
     /// The cluster time of the state, in milliseconds since the Unix epoch.
@@ -55,11 +57,11 @@ impl Lineage {
     }
 
     pub(crate) fn to_v1(self) -> LineageV1 {
-        (self.parent.map(u128::to_le_bytes), self.index, self.time_ms, self.fingerprint)
+        (self.parent.map(ClusterId::to_le_bytes), self.index, self.time_ms, self.fingerprint)
     }
 
     pub(crate) fn from_v1((parent, index, time_ms, fingerprint): LineageV1) -> Self {
-        Self { parent: parent.map(u128::from_le_bytes), index, time_ms, fingerprint }
+        Self { parent: parent.map(ClusterId::from_le_bytes), index, time_ms, fingerprint }
     }
 }
 
@@ -71,7 +73,7 @@ mod tests {
     #[test]
     fn the_stored_format_is_pinned() {
         let disk = SimDisk::new(1);
-        let lineage = Lineage { parent: Some(5), index: 6, time_ms: 7, fingerprint: 8 };
+        let lineage = Lineage { parent: Some(ClusterId(5)), index: 6, time_ms: 7, fingerprint: 8 };
         Lineage::store(&disk, Some(lineage)).unwrap();
         let word = u64::to_le_bytes;
         let body = [&[1][..], &word(5), &word(0), &word(6), &word(7), &word(8)].concat();

@@ -181,6 +181,7 @@ fn quarantine_exists(disk: &dyn Disk, n: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use quorate_settings::ClusterId;
     use std::assert_matches;
     use std::sync::Arc;
 
@@ -197,7 +198,7 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()).unwrap());
         assert_eq!(Identity::load(disk.as_ref()).unwrap(), None);
         let mut old = DataDir::open(disk.clone(), DataDirOptions::new(NodeId(3))).unwrap();
-        old.set_cluster_id(7).unwrap();
+        old.set_cluster_id(ClusterId(7)).unwrap();
         assert_eq!(old.data_loss(), None);
         let identity = old.identity;
         old.log.close().unwrap();

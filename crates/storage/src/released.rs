@@ -4,6 +4,7 @@
 use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
+use quorate_settings::ClusterId;
 
 use crate::{
     Entry, Executor, Identity, LeaderId, Ledger, Log, LogEngineKind, LogId, LogOptions, NodeId, RealDisk,
@@ -57,7 +58,7 @@ fn the_log_in_sled_is_that_of_the_released_version() {
 #[test]
 fn the_ledger_is_that_of_the_released_version() {
     let root = tempfile::tempdir().unwrap();
-    let identity = Identity { cluster_id: Some(7), node_id: NodeId(1002), incarnation: 3 };
+    let identity = Identity { cluster_id: Some(ClusterId(7)), node_id: NodeId(1002), incarnation: 3 };
     let last = LogId::new(4, 1, 9);
     let (ledger, _) = Ledger::open(root.path());
     ledger.record_identity(&identity).unwrap();

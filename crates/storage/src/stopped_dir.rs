@@ -11,6 +11,8 @@ use std::{
     sync::Arc,
 };
 
+use quorate_settings::ClusterId;
+
 use crate::{
     apply_trace::{self, Crash},
     corrupt_tail::CorruptTail,
@@ -74,7 +76,7 @@ impl StoppedDir {
 
     /// The node's cluster, unless it has none or its identity file is corrupt.
     #[must_use]
-    pub fn cluster(&self) -> Option<u128> {
+    pub fn cluster(&self) -> Option<ClusterId> {
         Identity::load(&self.disk).ok()??.cluster_id
     }
 

@@ -33,7 +33,7 @@ pub(crate) fn encode_cluster(record: ClusterRecord) -> Vec<u8> {
     let mut body = Vec::new();
     body.put_i64_le(record.created_ms);
     if let Some(parent) = record.parent {
-        body.put_slice(&parent.cluster.0);
+        body.put_u128(parent.cluster.0);
         body.put_u64_le(parent.at.index);
         body.put_i64_le(parent.at.time_ms);
     }
@@ -45,7 +45,7 @@ pub(crate) fn decode_cluster(mut body: Bytes) -> Result<ClusterRecord, Defect> {
     let parent = match body.len() {
         0 => None,
         32 => Some(Parent {
-            cluster: ClusterId::from(body.get_u128()),
+            cluster: ClusterId(body.get_u128()),
             at: Moment { index: body.get_u64_le(), time_ms: body.get_i64_le() },
         }),
         _ => return Err(MALFORMED),

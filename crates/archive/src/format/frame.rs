@@ -53,7 +53,7 @@ pub(crate) fn encode_with(
     file.put_slice(MAGIC);
     file.put_u32_le(FORMAT_VERSION);
     file.put_u32_le(name.len() as u32);
-    file.put_slice(&cluster.0);
+    file.put_u128(cluster.0);
     file.put_u64_le(0);
     file.put_u64_le(body_bytes as u64);
     file.put_u64_le(0);
@@ -85,7 +85,7 @@ pub(crate) fn decode(cluster: ClusterId, name: Name, file: &[u8]) -> Result<Byte
     let (header, contents) = file.split_at_checked(HEADER_BYTES).ok_or(truncated(HEADER_BYTES as u64))?;
     let mut fields = &header[MAGIC.len()..];
     let (version, name_bytes) = (fields.get_u32_le(), fields.get_u32_le());
-    let owner = ClusterId::from(fields.get_u128());
+    let owner = ClusterId(fields.get_u128());
     let (length, body_bytes) = (fields.get_u64_le(), fields.get_u64_le());
     let (contents_crc, header_crc) = (fields.get_u32_le(), fields.get_u32_le());
     if header_crc != crc(&header[..52]) {

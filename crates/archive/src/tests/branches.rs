@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::{Parent, Target};
+use crate::{Branches, Parent, Target};
 
 /// Archives entries 0 to 29, and then the state after entry 12 of another history.
 async fn rolled_back() -> (TempDir, Writer, Writer) {
@@ -58,7 +58,7 @@ async fn only_an_operator_chooses_between_branches() {
         assert_eq!(catalog.any_with(target), expected, "{target}");
     }
 
-    let restored = ClusterId::from(7);
+    let restored = ClusterId(7);
     old.archive.register(restored, 200_000, Some(Parent { cluster: CLUSTER, at: at(29) })).await.unwrap();
     assert_eq!(old.archive.catalog().await.unwrap().lineage(None).unwrap()[0].cluster(), restored);
 }

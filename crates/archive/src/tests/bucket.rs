@@ -67,7 +67,7 @@ async fn errors_give_the_servers_reason_and_no_key() {
 async fn a_server_that_pages_with_markers_is_listed_completely() {
     let server = Server::start().await;
     let writer = Writer::register(server.open("s3://bucket/a")).await;
-    let other = ClusterId::from(u128::MAX);
+    let other = ClusterId(u128::MAX);
     writer.archive.register(other, 0, None).await.unwrap();
     writer.archive.put_segment(other, entries(0..=0), Vec::new()).await.unwrap();
     for index in 0..5 {

@@ -33,7 +33,7 @@ fn every_flipped_bit_and_every_truncation_is_detected() {
 #[tokio::test]
 async fn a_defective_segment_is_named_with_the_latest_restorable_moment() {
     let (_directory, writer, _, segments) = archive().await;
-    let (path, other) = (writer.path(segments[1].name()), ClusterId::from(7));
+    let (path, other) = (writer.path(segments[1].name()), ClusterId(7));
     let intact = fs::read(&path).unwrap();
     let mut newer = intact.clone();
     newer[8] = 2;

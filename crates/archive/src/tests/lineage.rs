@@ -10,7 +10,7 @@ const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 
 /// Registers a cluster that was restored from `parent` at the entry `branch`.
 async fn restored(parent: &Writer, id: u128, branch: u64, created_ms: i64) -> Writer {
-    let (archive, cluster) = (parent.archive.clone(), ClusterId::from(id));
+    let (archive, cluster) = (parent.archive.clone(), ClusterId(id));
     archive
         .register(cluster, created_ms, Some(Parent { cluster: parent.cluster, at: at(branch) }))
         .await
@@ -23,7 +23,7 @@ async fn the_cluster_that_took_over_is_read_although_its_parent_continues() {
     let (_directory, old) = Writer::in_directory().await;
     let next = run(&old, 0, MINUTE_MS, 10).await;
     let take_over = async |id: u128, replaced: &[ClusterId]| {
-        let (archive, cluster) = (old.archive.clone(), ClusterId::from(id));
+        let (archive, cluster) = (old.archive.clone(), ClusterId(id));
         let parent = Some(Parent { cluster: old.cluster, at: at(5) });
         archive.register_successor(cluster, 12 * MINUTE_MS, parent, replaced).await.unwrap();
         Writer { archive, cluster }.snapshot(5).await;
@@ -113,7 +113,7 @@ async fn unrelated_clusters_are_never_guessed() {
     let (_directory, first) = Writer::in_directory().await;
     assert_matches!(plan(&first, Target::Latest).await, Err(Error::Empty { .. }));
     first.segment(0..=9).await;
-    let second = Writer { archive: first.archive.clone(), cluster: ClusterId::from(2) };
+    let second = Writer { archive: first.archive.clone(), cluster: ClusterId(2) };
     second.archive.register(second.cluster, 9_000_000, None).await.unwrap();
     assert_eq!(plan(&first, Target::Latest).await.unwrap(), (CLUSTER, 9), "the second has archived nothing");
 
@@ -122,7 +122,7 @@ async fn unrelated_clusters_are_never_guessed() {
     assert!(error.contains(&CLUSTER.to_string()) && error.contains(&second.cluster.to_string()), "{error}");
     let catalog = first.archive.catalog().await.unwrap();
     assert_eq!(catalog.plan(Some(CLUSTER), Target::Latest).unwrap().1.last, 9);
-    assert_matches!(catalog.lineage(Some(ClusterId::from(3))), Err(Error::UnknownCluster { .. }));
+    assert_matches!(catalog.lineage(Some(ClusterId(3))), Err(Error::UnknownCluster { .. }));
 }
 
 #[tokio::test]

@@ -38,7 +38,7 @@ pub(crate) fn bodies(archive: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 fn parent() -> Parent {
-    Parent { cluster: ClusterId::from(0xabcd), at: at(1) }
+    Parent { cluster: ClusterId(0xabcd), at: at(1) }
 }
 
 /// A blank entry without a timestamp, and two ordinary ones.

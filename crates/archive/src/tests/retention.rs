@@ -13,7 +13,7 @@ const HOUR_MS: i64 = 3_600_000;
 #[tokio::test]
 async fn every_moment_in_the_period_stays_restorable() {
     let (_directory, writer) = Writer::in_directory().await;
-    let other = Writer { archive: writer.archive.clone(), cluster: ClusterId::from(2) };
+    let other = Writer { archive: writer.archive.clone(), cluster: ClusterId(2) };
     other.archive.register(other.cluster, 0, None).await.unwrap();
     other.segment(0..=3).await;
     for first in [0, 10, 30, 40, 50] {

@@ -9,6 +9,7 @@ use quorate_engine::admin::Done;
 use quorate_engine::take_over::{
     PlannedNode, StrandedWrites, TakeOverPlan, TakeOverRequest, TakeOverState, TakeOverStatus,
 };
+use quorate_settings::ClusterId;
 use serde_json::json;
 
 use super::{ChangeOptions, ClusterError, call, print_done, print_json, table};
@@ -108,8 +109,12 @@ pub(super) fn take_over(client: &AdminClient, args: &TakeOverArgs, json: bool) -
     finish_take_over(client, started.successor, json)
 }
 
-fn finish_take_over(client: &AdminClient, successor: Option<String>, json: bool) -> Result<(), ClusterError> {
-    let done = follow(client, successor.as_deref(), json)?;
+fn finish_take_over(
+    client: &AdminClient,
+    successor: Option<ClusterId>,
+    json: bool,
+) -> Result<(), ClusterError> {
+    let done = follow(client, successor, json)?;
     let message = format!(
         "cluster {} has taken over, and serves. When a lost host returns, run `quorate cluster rejoin` on it",
         done.successor.unwrap_or_default()
@@ -153,7 +158,7 @@ fn status(client: &AdminClient) -> Result<TakeOverStatus, Failure> {
 }
 
 /// Prints the node's progress, until it is ready in the successor.
-fn follow(client: &AdminClient, successor: Option<&str>, json: bool) -> Result<TakeOverStatus, Failure> {
+fn follow(client: &AdminClient, successor: Option<ClusterId>, json: bool) -> Result<TakeOverStatus, Failure> {
     let (mut shown, mut replied) = (String::new(), Instant::now());
     let mut show = |progress: String| {
         if !json && progress != shown {
@@ -175,7 +180,7 @@ fn follow(client: &AdminClient, successor: Option<&str>, json: bool) -> Result<T
             }
         };
         replied = Instant::now();
-        let is_ours = successor.is_none() || status.successor.as_deref() == successor;
+        let is_ours = successor.is_none() || status.successor == successor;
         let progress = match status.state {
             TakeOverState::Done if is_ours && client.is_ok("/readyz") => return Ok(status),
             TakeOverState::Done | TakeOverState::None => "waiting for the new cluster to serve".to_owned(),

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use clap::Args;
-use quorate_archive::{ClusterId, Credentials, Options};
+use quorate_archive::{Credentials, Options};
 use quorate_replay::{ArchiveSource, archive_failure};
+use quorate_settings::ClusterId;
 
 use crate::exit::Failure;
 
@@ -46,8 +47,8 @@ impl ArchiveArgs {
         base
     }
 
-    pub(crate) fn cluster(&self) -> Option<u128> {
-        self.cluster.map(u128::from)
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        self.cluster
     }
 
     /// Opens an archive that must not be empty.
@@ -56,11 +57,11 @@ impl ArchiveArgs {
     }
 
     /// Like [`ArchiveArgs::open`], with the id of a running cluster as the default of `--cluster`.
-    pub(crate) fn open_for(&self, location: &str, own: Option<u128>) -> Result<ArchiveSource, Failure> {
+    pub(crate) fn open_for(&self, location: &str, own: Option<ClusterId>) -> Result<ArchiveSource, Failure> {
         let options = self.options(Options::default());
         let location = location.parse().map_err(archive_failure)?;
         let source = ArchiveSource::list(&location, &options, |catalog| {
-            let own = own.map(|own| catalog.newest_branch(own.into()));
+            let own = own.map(|own| catalog.newest_branch(own));
             self.cluster.or(own).or_else(|| catalog.running_branch())
         })?;
         if source.is_empty() {

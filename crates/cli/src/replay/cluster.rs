@@ -34,8 +34,7 @@ impl ClusterSource {
     pub(crate) fn open(admin: &AdminArgs) -> Result<Self, Failure> {
         let client = admin.endpoint(Fallback::DevCluster)?.client(REQUEST_TIMEOUT);
         let range: LogRange = client.send("GET", LOG, None)?;
-        let cluster = u128::from_str_radix(&range.cluster, 16)
-            .map_err(|_| anyhow!("unexpected response: invalid cluster id {:?}", range.cluster))?;
+        let cluster = range.cluster;
         let snapshots = range.snapshots.into_iter().map(|found| Snapshot {
             id: found.id,
             index: found.index,

@@ -24,7 +24,7 @@ impl<'a> JoinedSource<'a> {
         let id = archive.branch_of(live.cluster);
         let mut own = archive.spans().iter().filter(|span| span.cluster == id).peekable();
         if own.peek().is_none() {
-            return Err(anyhow!("{} has no files of the cluster {id:032x}", archive.name()).into());
+            return Err(anyhow!("{} has no files of the cluster {id}", archive.name()).into());
         }
         let archived = own.find(|span| span.last.saturating_add(1) >= first).ok_or_else(|| {
             anyhow!(

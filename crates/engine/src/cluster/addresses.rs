@@ -67,7 +67,7 @@ pub(crate) fn seed_transport(membership: &Membership, transport: &Transport) {
 /// them, and all hosts may have moved.
 pub(crate) async fn discover_peers(membership: Membership, peers: Peers, is_settled: impl Fn() -> bool) {
     let Membership::Join { through, number } = &membership else { return };
-    let cluster = Some(format!("{:032x}", peers.transport().identity().cluster));
+    let cluster = Some(peers.transport().identity().cluster);
     let query = Discover { number: *number };
     while !is_settled() {
         let calls = through.iter().map(|address| peers.call_address(address, DISCOVER, &query, RPC_TIMEOUT));

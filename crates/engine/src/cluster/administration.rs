@@ -21,6 +21,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use quorate_raft::{CallError, LeaderRejection, Members, NodeId, NodeInfo, PeerIdentity, Raft};
+use quorate_settings::ClusterId;
 
 pub(crate) use self::sites::Switchover;
 use crate::apply::shared::SharedState;
@@ -66,7 +67,7 @@ pub(crate) trait LocalNode: Send + Sync + 'static {
 /// The cluster's administration on one node.
 pub(crate) struct Cluster {
     pub(super) me: NodeId,
-    cluster_id: u128,
+    cluster_id: ClusterId,
     pub(super) raft: Raft,
     shared: Arc<SharedState>,
     pub(super) peers: Peers,

@@ -27,6 +27,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_mutations::Mutation;
 use quorate_raft::{LeaderId, LogId, NodeId, PeerIdentity, Raft};
+use quorate_settings::ClusterId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -44,8 +45,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct HistoryQuery {
-    /// Its cluster's id in hexadecimal.
-    pub(crate) cluster: String,
+    pub(crate) cluster: ClusterId,
     /// Its id.
     pub(crate) node: u64,
 }
@@ -102,7 +102,7 @@ pub(crate) async fn check(
     local: LocalLog,
     report: impl Fn(String),
 ) -> io::Result<CheckResult> {
-    let start = HistoryQuery { cluster: format!("{:032x}", me.cluster), node: me.node.0 };
+    let start = HistoryQuery { cluster: me.cluster, node: me.node.0 };
     let addresses: Vec<&String> = match membership {
         // Includes its own address: a copy may run at another one.
         Membership::Static { peers, .. } => peers.values().collect(),
@@ -177,7 +177,7 @@ pub(crate) fn history_of(
 ) -> NodeHistory {
     let transport = peers.transport();
     let (me, node) = (transport.identity(), NodeId(start.node));
-    if start.cluster != format!("{:032x}", me.cluster) {
+    if start.cluster != me.cluster {
         return NodeHistory::default();
     }
     let is_me = me.node == node;
@@ -216,7 +216,7 @@ mod tests {
         let committed = source.raft.committed();
         assert!(committed.is_some());
 
-        let cluster = format!("{:032x}", source.peers.transport().identity().cluster);
+        let cluster = source.peers.transport().identity().cluster;
         let running = Some((&source.raft, &*source.shared));
         let past =
             history_of(&source.peers, running, &AtomicBool::default(), &HistoryQuery { cluster, node: 9 });

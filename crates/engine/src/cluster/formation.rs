@@ -23,15 +23,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_raft::{CallError, NodeId, NodeInfo};
+use quorate_settings::ClusterId;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::{administration, former_cluster};
 use crate::membership::admin::{Addresses, Refusal};
 use crate::membership::lineage::Lineage;
 use crate::membership::rules;
-use crate::replication::peers::{
-    DISCOVER, Discover, Discovered, FORM, Form, JOIN, Join, Joined, Peers, cluster_id,
-};
+use crate::replication::peers::{DISCOVER, Discover, Discovered, FORM, Form, JOIN, Join, Joined, Peers};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF: Duration = Duration::from_millis(150);
@@ -67,7 +66,7 @@ impl Membership {
 
 /// A FORM for the startup task, which replies once the identity is durable.
 pub(crate) struct FormRequest {
-    pub(crate) cluster_id: u128,
+    pub(crate) cluster_id: ClusterId,
     pub(crate) lineage: Option<Lineage>,
     pub(crate) durable: oneshot::Sender<()>,
 }
@@ -93,7 +92,7 @@ pub(crate) struct Newcomer<'a> {
 /// The identity that this node has obtained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct AssignedIdentity {
-    pub(crate) cluster_id: u128,
+    pub(crate) cluster_id: ClusterId,
     pub(crate) node_id: NodeId,
     pub(crate) lineage: Option<Lineage>,
 }
@@ -103,7 +102,7 @@ pub(crate) struct AssignedIdentity {
 pub(crate) async fn obtain_identity(
     newcomer: &Newcomer<'_>,
     peers: &Peers,
-    new_cluster_id: Option<u128>,
+    new_cluster_id: Option<ClusterId>,
     restorer: &mut impl Restorer,
     formed: &mut mpsc::Receiver<FormRequest>,
     mut report: impl FnMut(String),
@@ -140,7 +139,7 @@ pub(crate) async fn first_members(
     number: u32,
     all: &BTreeMap<u32, String>,
     peers: &Peers,
-    cluster: u128,
+    cluster: ClusterId,
     addresses: &Addresses,
 ) -> Option<BTreeMap<NodeId, NodeInfo>> {
     let mut members = BTreeMap::new();
@@ -154,7 +153,7 @@ pub(crate) async fn first_members(
         info.peer.clone_from(address);
         members.insert(rules::first_id(other), info);
     }
-    let form = Form { cluster: format!("{cluster:032x}"), restore: peers.restore_status() };
+    let form = Form { cluster, restore: peers.restore_status() };
     let others = all.iter().filter(|(other, _)| **other != number);
     let calls = others.map(|(_, address)| peers.call_address::<()>(address, FORM, &form, RPC_TIMEOUT));
     join_all(calls).await.iter().all(Result::is_ok).then_some(members)
@@ -193,7 +192,7 @@ async fn form_or_rejoin(
     number: u32,
     all: &BTreeMap<u32, String>,
     peers: &Peers,
-    new_cluster_id: Option<u128>,
+    new_cluster_id: Option<ClusterId>,
     newcomer: &Newcomer<'_>,
     restorer: &mut impl Restorer,
     report: &mut impl FnMut(String),
@@ -279,9 +278,9 @@ async fn form_or_rejoin(
         report(format!("cannot form a cluster: {conflict}"));
         return None;
     }
-    let begun: BTreeSet<String> = unformed.into_values().filter_map(|known| known.cluster).collect();
+    let begun: BTreeSet<ClusterId> = unformed.into_values().filter_map(|known| known.cluster).collect();
     if begun.len() > 1 {
-        let ids = Vec::from_iter(begun).join(", ");
+        let ids = Vec::from_iter(begun.iter().map(ClusterId::to_string)).join(", ");
         report(format!(
             "cannot form a cluster: the other nodes have different cluster IDs, and none of these \
              clusters has started: {ids}"
@@ -290,7 +289,7 @@ async fn form_or_rejoin(
     }
     // If this node sent FORM and then lost its disk, its peers accept no other cluster id. Reusing that id is safe:
     // nothing was ever written under it.
-    let cluster_id = begun.first().map_or(Some(new_cluster_id), |id| cluster_id(id))?;
+    let cluster_id = begun.first().map_or(Some(new_cluster_id), |id| id.known())?;
     Some(AssignedIdentity { cluster_id, node_id: rules::first_id(number), lineage: mine.lineage })
 }
 
@@ -342,7 +341,7 @@ async fn join_through(
     let join = Join { number, addresses, feature_level: newcomer.feature_level };
     match peers.call_address::<Result<Joined, Refusal>>(address, JOIN, &join, Duration::from_secs(20)).await {
         Ok(Ok(joined)) => {
-            let cluster_id = cluster_id(&joined.cluster)?;
+            let cluster_id = joined.cluster.known()?;
             Some(AssignedIdentity { cluster_id, node_id: NodeId(joined.node), lineage: joined.lineage })
         }
         Ok(Err(refusal)) => {
@@ -380,7 +379,7 @@ mod tests {
         let peers = &one.inner.common.peers;
         let cluster = peers.transport().identity().cluster;
         assert!(first_members(1, &all, peers, cluster, &Addresses::default()).await.is_none());
-        assert_eq!(three.inner.common.peers.transport().identity().cluster, 0);
+        assert_eq!(three.inner.common.peers.transport().identity().cluster, ClusterId::NONE);
         for node in [one, two, three] {
             node.kill().await;
         }
@@ -393,7 +392,7 @@ mod tests {
             async |number| start(Membership::Static { number, peers: peers.clone() }, &peers[&number]).await;
         let (two, three) = (start(2).await, start(3).await);
         // The only message that node 1 sent before it lost its disk.
-        let form = Form { cluster: format!("{:032x}", 7), restore: Default::default() };
+        let form = Form { cluster: ClusterId(7), restore: Default::default() };
         // The first reply is lost, because a node closes its connections when it gets an identity.
         while three.inner.common.peers.call_address::<()>(&peers[&2], FORM, &form, RPC_TIMEOUT).await.is_err()
         {
@@ -404,7 +403,7 @@ mod tests {
         for node in &nodes {
             let serving = tokio::time::timeout(Duration::from_secs(60), node.serving()).await;
             serving.expect("the cluster forms").expect("it serves");
-            assert_eq!(node.status().await.cluster, form.cluster);
+            assert_eq!(node.status().await.cluster, form.cluster.to_string());
         }
         for node in nodes {
             node.kill().await;

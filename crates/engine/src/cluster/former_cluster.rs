@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_raft::NodeId;
+use quorate_settings::ClusterId;
 use tokio::time::Instant;
 
 use crate::cluster::addresses;
@@ -60,7 +61,7 @@ pub(crate) fn accept_invitation(peers: &Peers, number: u32, from: NodeId, invita
     let is_wanted = rules::number_of(NodeId(invitation.node)) == number;
     if let Some(address) = addresses::parse_advertised(invitation.through.as_bytes())
         && is_wanted
-        && peers.transport().identity().cluster == 0
+        && peers.transport().identity().cluster == ClusterId::NONE
     {
         peers.invitations.lock().insert(rules::number_of(from), address.to_owned());
     }

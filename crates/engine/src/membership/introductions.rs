@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_raft::NodeId;
+use quorate_settings::ClusterId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -27,8 +28,8 @@ pub(crate) struct Introduction {
     pub(crate) address: String,
     /// What that address resolves to now, whatever a DNS cache says.
     pub(crate) resolved: Option<SocketAddr>,
-    /// Its cluster's id in hexadecimal, once it has one.
-    pub(crate) cluster: Option<String>,
+    /// Its cluster's id, once it has one.
+    pub(crate) cluster: Option<ClusterId>,
     /// Its id in that cluster.
     pub(crate) node: u64,
     /// Whether it has checked its data directory and found it empty.
@@ -82,9 +83,8 @@ impl Introductions {
     }
 
     /// Returns how many voters each node of `cluster` wants.
-    pub(crate) fn wanted_voters(&self, cluster: u128, now: Instant) -> BTreeMap<NodeId, u32> {
-        let own = Some(format!("{cluster:032x}"));
-        let members = self.current(now).filter(|node| node.cluster == own);
+    pub(crate) fn wanted_voters(&self, cluster: ClusterId, now: Instant) -> BTreeMap<NodeId, u32> {
+        let members = self.current(now).filter(|node| node.cluster == Some(cluster));
         members.map(|node| (NodeId(node.node), node.wanted_voters)).collect()
     }
 
@@ -92,11 +92,10 @@ impl Introductions {
     ///
     /// The cluster that is ready first keeps serving. If both have become ready, for example during a network
     /// partition, the lower cluster id wins.
-    pub(crate) fn rival(&self, cluster: u128, now: Instant) -> Option<u32> {
-        let takes_precedence = |theirs: u128| theirs < cluster || (theirs > cluster && !self.has_served);
+    pub(crate) fn rival(&self, cluster: ClusterId, now: Instant) -> Option<u32> {
+        let takes_precedence = |theirs: ClusterId| theirs < cluster || (theirs > cluster && !self.has_served);
         let mut ready = self.current(now).filter(|node| node.is_ready);
-        let id = |node: &Introduction| u128::from_str_radix(node.cluster.as_deref()?, 16).ok();
-        ready.find(|node| id(node).is_some_and(takes_precedence)).map(|node| node.number)
+        ready.find(|node| node.cluster.is_some_and(takes_precedence)).map(|node| node.number)
     }
 }
 
@@ -105,7 +104,7 @@ mod tests {
     use super::*;
 
     fn member(node: u64, cluster: u128, is_ready: bool) -> Introduction {
-        let (number, cluster) = (rules::number_of(NodeId(node)), Some(format!("{cluster:032x}")));
+        let (number, cluster) = (rules::number_of(NodeId(node)), Some(ClusterId(cluster)));
         Introduction { number, node, cluster, is_ready, wanted_voters: 3, ..Introduction::default() }
     }
 
@@ -127,8 +126,8 @@ mod tests {
         let (mut met, now) = (Introductions::default(), Instant::now());
         met.record(&member(1002, 7, true), now);
         met.record(&member(3, 8, true), now);
-        assert_eq!(met.wanted_voters(7, now), [(NodeId(1002), 3)].into());
-        assert_eq!(met.wanted_voters(7, now + INTRODUCTION_TIMEOUT), BTreeMap::new());
+        assert_eq!(met.wanted_voters(ClusterId(7), now), [(NodeId(1002), 3)].into());
+        assert_eq!(met.wanted_voters(ClusterId(7), now + INTRODUCTION_TIMEOUT), BTreeMap::new());
     }
 
     #[test]
@@ -144,8 +143,8 @@ mod tests {
         ] {
             let mut met = Introductions { has_served, ..Introductions::default() };
             met.record(&member(2, theirs, is_ready), now);
-            assert_eq!(met.rival(7, now), yields.then_some(2), "{theirs} {is_ready} {has_served}");
-            assert_eq!(met.rival(7, now + INTRODUCTION_TIMEOUT), None);
+            assert_eq!(met.rival(ClusterId(7), now), yields.then_some(2), "{theirs} {is_ready} {has_served}");
+            assert_eq!(met.rival(ClusterId(7), now + INTRODUCTION_TIMEOUT), None);
         }
     }
 }

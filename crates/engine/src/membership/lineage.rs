@@ -66,14 +66,21 @@ impl RestoreStatus {
 
 #[cfg(test)]
 mod tests {
+    use quorate_settings::ClusterId;
+
     use super::*;
 
     #[test]
     fn a_node_that_expects_data_accepts_no_other_cluster() {
         let restored = |fingerprint| RestoreStatus {
             lineage: Some(
-                quorate_storage::Lineage { parent: Some(u128::MAX), index: 2, time_ms: 3, fingerprint }
-                    .into(),
+                quorate_storage::Lineage {
+                    parent: Some(ClusterId(u128::MAX)),
+                    index: 2,
+                    time_ms: 3,
+                    fingerprint,
+                }
+                .into(),
             ),
             at_start: false,
         };

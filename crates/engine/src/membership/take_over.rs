@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_raft::{Members, NodeInfo};
+use quorate_settings::{ClusterId, id_as_number};
 use serde::{Deserialize, Serialize};
 
 pub use self::api::*;
@@ -48,8 +49,9 @@ pub(crate) const QUIET_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Standing {
-    /// Its cluster, or 0 without one. From the decision on, that is the successor.
-    pub(crate) cluster: u128,
+    /// Its cluster, or `NONE`. From the decision on, that is the successor.
+    #[serde(with = "id_as_number")]
+    pub(crate) cluster: ClusterId,
     pub(crate) number: u32,
     /// Its peer address, followed by those of the other members.
     pub(crate) addresses: Vec<String>,
@@ -98,9 +100,11 @@ pub(crate) struct Host {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Plan {
-    pub(crate) parent: u128,
+    #[serde(with = "id_as_number")]
+    pub(crate) parent: ClusterId,
     /// The id of the new cluster, which also identifies this attempt.
-    pub(crate) successor: u128,
+    #[serde(with = "id_as_number")]
+    pub(crate) successor: ClusterId,
     /// The node that made the plan, and so can read the archive.
     pub(crate) initiator: u32,
     pub(crate) survivors: BTreeMap<u32, Host>,
@@ -139,7 +143,8 @@ pub(crate) struct Decision {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Replaced {
-    pub(crate) cluster: u128,
+    #[serde(with = "id_as_number")]
+    pub(crate) cluster: ClusterId,
     /// The part of its log that the successor includes.
     pub(crate) included: LogEnd,
     /// The successor may lack the writes after this cluster time.
@@ -150,7 +155,8 @@ pub(crate) struct Replaced {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Fence {
-    pub(crate) successor: u128,
+    #[serde(with = "id_as_number")]
+    pub(crate) successor: ClusterId,
     pub(crate) replaced: Vec<Replaced>,
     /// The peer addresses of the successor's members.
     pub(crate) addresses: Vec<String>,
@@ -160,8 +166,10 @@ pub(crate) struct Fence {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Abandoned {
-    pub(crate) parent: u128,
-    pub(crate) successor: u128,
+    #[serde(with = "id_as_number")]
+    pub(crate) parent: ClusterId,
+    #[serde(with = "id_as_number")]
+    pub(crate) successor: ClusterId,
     pub(crate) reason: String,
 }
 
@@ -185,7 +193,7 @@ impl Standing {
     }
 
     /// Returns whether its cluster has taken over from `cluster`.
-    pub(crate) fn replaces(&self, cluster: u128) -> bool {
+    pub(crate) fn replaces(&self, cluster: ClusterId) -> bool {
         find(&self.replaced, cluster).is_some()
     }
 }
@@ -232,16 +240,11 @@ impl Plan {
 
 impl Fence {
     /// Returns what the successor has of a cluster, if it has replaced that one.
-    pub(crate) fn of(&self, cluster: u128) -> Option<&Replaced> {
+    pub(crate) fn of(&self, cluster: ClusterId) -> Option<&Replaced> {
         find(&self.replaced, cluster)
     }
 }
 
-fn find(replaced: &[Replaced], cluster: u128) -> Option<&Replaced> {
+fn find(replaced: &[Replaced], cluster: ClusterId) -> Option<&Replaced> {
     replaced.iter().find(|one| one.cluster == cluster)
-}
-
-/// Returns a cluster's id as operators see it.
-pub(crate) fn hex(cluster: u128) -> String {
-    format!("{cluster:032x}")
 }

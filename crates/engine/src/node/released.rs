@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_commands::{MemoryReport, State, StateDecoder, Ticket, Unblock};
 use quorate_keyspace::{DbIndex, Millis, Version};
 use quorate_raft::NodeId;
+use quorate_settings::ClusterId;
 use quorate_storage::disk::sim::SimDisk;
 use quorate_storage::{SnapshotReader, SnapshotStore};
 use serde::Serialize;
@@ -171,7 +172,7 @@ fn message<T: Serialize + DeserializeOwned>(name: &'static str, message: T) -> M
 fn messages() -> Vec<Message> {
     let address = |port| format!("10.0.0.3:{port}");
     let addresses = Addresses { peer: address(1), resp: address(2), admin: address(3), sentinel: address(4) };
-    let cluster = "0123456789abcdef0011223344556677".to_owned();
+    let cluster = ClusterId(0x0123_4567_89ab_cdef_0011_2233_4455_6677);
     let report = NodeReport {
         version: "0.1.0".into(),
         uptime_seconds: 1,
@@ -195,7 +196,7 @@ fn messages() -> Vec<Message> {
     let (nodes, force) = (vec![1, 1002], true);
     let discovered = Discovered {
         number: Some(3),
-        cluster: Some(cluster.clone()),
+        cluster: Some(cluster),
         formed: true,
         undecided: true,
         addresses: addresses.clone(),
@@ -215,7 +216,7 @@ fn messages() -> Vec<Message> {
     vec![
         message("discover", Discover { number: Some(3) }),
         message("discovered", discovered),
-        message("form", Form { cluster: cluster.clone(), restore: Default::default() }),
+        message("form", Form { cluster, restore: Default::default() }),
         message("join", Join { number: Some(3), addresses: addresses.clone(), feature_level: 1 }),
         message("joined", Ok::<_, Refusal>(Joined { cluster, node: 1003, lineage: None })),
         message("add", Call::Add { number: Some(4), addresses: addresses.clone() }),

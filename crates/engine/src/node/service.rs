@@ -86,7 +86,7 @@ impl Service {
                 let (join, replication) = (read(&body)?, running?);
                 // A joining node has no identity: whatever it had under a former id is lost.
                 let admitted = cluster?.admit(join).await;
-                let cluster = format!("{:032x}", replication.identity().cluster);
+                let cluster = replication.identity().cluster;
                 json(&admitted.map(|id| Joined {
                     cluster,
                     node: id.0,

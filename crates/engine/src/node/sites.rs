@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_settings::ClusterId;
+
 use crate::cluster::administration::Switchover;
 use crate::membership::admin::{Done, Refusal};
 use crate::membership::rules::unavailable;
@@ -66,7 +68,7 @@ impl Node {
     }
 
     /// Returns the clusters from which this node's cluster has taken over.
-    pub fn replaced_clusters(&self) -> Vec<u128> {
+    pub fn replaced_clusters(&self) -> Vec<ClusterId> {
         self.inner.succession.replaced_clusters()
     }
 

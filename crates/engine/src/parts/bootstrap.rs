@@ -12,6 +12,7 @@ use std::time::Duration;
 use quorate_machine::level;
 use quorate_raft::{LeaderId, LogId, NodeId, PeerIdentity, Raft, Vote};
 use quorate_service::Blocking;
+use quorate_settings::ClusterId;
 use quorate_storage::{DataDir, DataDirOptions, DirLock, Disk, Identity, LogOptions, RealDisk, WhenFull};
 use tokio::sync::{mpsc, oneshot};
 
@@ -26,7 +27,7 @@ use crate::session::ServerContext;
 
 fn identity_of(directory: &DataDir) -> PeerIdentity {
     PeerIdentity {
-        cluster: directory.identity.cluster_id.unwrap_or(0),
+        cluster: directory.identity.cluster_id.unwrap_or(ClusterId::NONE),
         node: directory.identity.node_id,
         incarnation: directory.identity.incarnation,
     }
@@ -234,7 +235,7 @@ impl Bootstrap {
         mut restore: PendingRestore<'_>,
     ) -> (AssignedIdentity, Option<oneshot::Sender<()>>) {
         let Bootstrap { formed, config, peers, lifecycle, .. } = self;
-        let drawn = (u128::from((config.seeds)()) << 64 | u128::from((config.seeds)())).max(1);
+        let drawn = ClusterId::random(&*config.seeds);
         let newcomer = Newcomer {
             membership: &config.membership,
             addresses: &config.announce,

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use quorate_mutations::Mutation;
 use quorate_raft::CallError;
 use quorate_recovery::take_over::LocalCopy;
+use quorate_settings::ClusterId;
 use quorate_storage::{Disk, Identity, TakeOverFiles};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -31,7 +32,7 @@ use crate::cluster::addresses;
 use crate::cluster::formation::Membership;
 use crate::host::clock::SharedClock;
 use crate::membership::rules;
-use crate::membership::take_over::{Hold, Record, Reply, Standing, StrandedWrites, Survivor, hex};
+use crate::membership::take_over::{Hold, Record, Reply, Standing, StrandedWrites, Survivor};
 use crate::replication::peers::{Peers, STANDING, json, parse};
 
 /// How long an exchange may take: five round trips, with TLS and a secret.
@@ -52,14 +53,14 @@ pub(crate) struct Succession {
     /// Whether the file has the record.
     is_saved: AtomicBool,
     /// The cluster and the node's number in the data directory, until the transport has that identity.
-    stored: Mutex<(u128, u32)>,
+    stored: Mutex<(ClusterId, u32)>,
     /// Whether the node has passed its holds, so that a new one needs a restart.
     is_released: AtomicBool,
     needs_restart: watch::Sender<bool>,
     /// What a fenced node has found in its data directory.
     inspection: Mutex<Option<Result<(Survivor, StrandedWrites), String>>>,
     /// By cluster: a peer address, and when it was last met.
-    rivals: Mutex<BTreeMap<u128, (String, Instant)>>,
+    rivals: Mutex<BTreeMap<ClusterId, (String, Instant)>>,
     config: Arc<NodeConfig>,
     clock: Arc<SharedClock>,
     shared: Arc<SharedState>,
@@ -102,10 +103,10 @@ impl Succession {
         }
     }
 
-    /// Reads the identity, and at the first call the record. Returns the identity's cluster, or 0.
-    pub(super) fn load(&self, disk: &Arc<dyn Disk>) -> Result<u128, quorate_storage::Error> {
+    /// Reads the identity, and at the first call the record. Returns the identity's cluster, or `NONE`.
+    pub(super) fn load(&self, disk: &Arc<dyn Disk>) -> Result<ClusterId, quorate_storage::Error> {
         let identity = Identity::load(disk.as_ref())?;
-        let cluster = identity.and_then(|identity| identity.cluster_id).unwrap_or(0);
+        let cluster = identity.and_then(|identity| identity.cluster_id).unwrap_or(ClusterId::NONE);
         let is_first = self.files.get().is_none();
         let files = TakeOverFiles::of(disk);
         if is_first {
@@ -150,10 +151,10 @@ impl Succession {
         *self.inspection.lock() = inspection;
     }
 
-    /// Returns the cluster of the data directory or 0, and the node's number.
-    fn identity(&self) -> (u128, u32) {
+    /// Returns the cluster of the data directory or `NONE`, and the node's number.
+    fn identity(&self) -> (ClusterId, u32) {
         let running = self.peers.transport().identity();
-        if running.cluster == 0 {
+        if running.cluster == ClusterId::NONE {
             *self.stored.lock()
         } else {
             (running.cluster, rules::number_of(running.node))
@@ -280,7 +281,7 @@ impl Succession {
     /// Meets the nodes that the settings name, if this node has a cluster, and returns their addresses.
     pub(crate) async fn meet_configured(&self) -> Vec<String> {
         let configured = match &self.config.membership {
-            _ if self.identity().0 == 0 || Mutation::ServesBeforeMeeting.is_on() => Vec::new(),
+            _ if self.identity().0 == ClusterId::NONE || Mutation::ServesBeforeMeeting.is_on() => Vec::new(),
             Membership::Static { number, peers } => peers
                 .iter()
                 .filter(|(other, _)| *other != number)
@@ -366,11 +367,11 @@ impl Succession {
 pub(super) fn describe(hold: Hold<'_>) -> String {
     match hold {
         Hold::Frozen(_) => "frozen for a take-over".to_owned(),
-        Hold::Forming(plan, _) => format!("take-over: moving to the new cluster {}", hex(plan.successor)),
+        Hold::Forming(plan, _) => format!("take-over: moving to the new cluster {}", plan.successor),
         Hold::Fenced(fence) => format!(
             "fenced: cluster {} has taken over from this node's cluster; run `quorate cluster rejoin` on this host",
-            hex(fence.successor)
+            fence.successor
         ),
-        Hold::Rejoining(fence) => format!("joining cluster {}, which has taken over", hex(fence.successor)),
+        Hold::Rejoining(fence) => format!("joining cluster {}, which has taken over", fence.successor),
     }
 }

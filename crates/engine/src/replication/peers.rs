@@ -44,6 +44,7 @@ use parking_lot::Mutex;
 use quorate_keyspace::Millis;
 use quorate_raft::transport::USER_KIND_MIN;
 use quorate_raft::{CallError, Channel, LeadershipAck, Lease, NodeId, Transport};
+use quorate_settings::ClusterId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -164,8 +165,8 @@ pub(crate) struct Discover {
 pub(crate) struct Discovered {
     /// Its number, if it has one.
     pub(crate) number: Option<u32>,
-    /// Its cluster's id in hexadecimal, once it has one.
-    pub(crate) cluster: Option<String>,
+    /// Its cluster's id, once it has one.
+    pub(crate) cluster: Option<ClusterId>,
     /// Whether that cluster's first membership is in the log.
     pub(crate) formed: bool,
     /// Whether it is still starting, and does not know yet whether it belongs to a formed cluster.
@@ -180,8 +181,8 @@ pub(crate) struct Discovered {
 /// The new cluster's id, sent by the node with the lowest number.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Form {
-    /// The cluster's id in hexadecimal.
-    pub(crate) cluster: String,
+    /// The cluster's id.
+    pub(crate) cluster: ClusterId,
     /// The sender's part in a restore.
     #[serde(default, skip_serializing_if = "RestoreStatus::is_unused")]
     pub(crate) restore: RestoreStatus,
@@ -202,8 +203,8 @@ pub(crate) struct Join {
 /// The identity of an admitted node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Joined {
-    /// The cluster's id in hexadecimal.
-    pub(crate) cluster: String,
+    /// The cluster's id.
+    pub(crate) cluster: ClusterId,
     /// The node's id.
     pub(crate) node: u64,
     /// The cluster's origin, if it was restored.
@@ -531,11 +532,6 @@ pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> {
 
 fn malformed() -> CallError {
     CallError::Remote("the response is malformed".into())
-}
-
-/// Reads a cluster id as [`Form`] and [`Joined`] carry it.
-pub(crate) fn cluster_id(hex: &str) -> Option<u128> {
-    u128::from_str_radix(hex, 16).ok().filter(|id| *id != 0)
 }
 
 #[cfg(test)]

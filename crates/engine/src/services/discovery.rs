@@ -20,6 +20,7 @@ use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use quorate_raft::{CallError, NodeId};
+use quorate_settings::ClusterId;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::managed::ManagedMembership;
@@ -166,7 +167,7 @@ impl Discovery<'_> {
         if let Some(resolved) = theirs.resolved {
             transport.set_resolved_address(address, resolved, INTRODUCTION_TIMEOUT);
         }
-        if theirs.cluster.is_some() && transport.identity().cluster == 0 {
+        if theirs.cluster.is_some() && transport.identity().cluster == ClusterId::NONE {
             self.peers.invitations.lock().insert(theirs.number, address.to_owned());
         }
     }
@@ -179,7 +180,7 @@ impl Discovery<'_> {
             number: self.managed.number,
             address: self.address.to_owned(),
             resolved: self.managed.ip.map(|ip| SocketAddr::new(ip, transport.local_addr().port())),
-            cluster: (identity.cluster != 0).then(|| format!("{:032x}", identity.cluster)),
+            cluster: identity.cluster.known(),
             node: identity.node.0,
             is_blank: self.node.is_blank(),
             is_ready,

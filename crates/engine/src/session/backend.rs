@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{State, Ticket};
 use quorate_keyspace::{DbIndex, Millis};
+use quorate_settings::ClusterId;
 pub use quorate_settings::ReadMode;
 use tokio_util::task::TaskTracker;
 
@@ -313,8 +314,8 @@ impl Admission {
 /// A node's view of itself and its cluster.
 #[derive(Debug, Clone, Default)]
 pub struct NodeFacts {
-    /// The cluster's id in hexadecimal.
-    pub cluster: String,
+    /// `NONE` while the node is starting.
+    pub cluster: ClusterId,
     /// The node's id in the cluster.
     pub node: u64,
     /// Forty hexadecimal digits, new with every start.

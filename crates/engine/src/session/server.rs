@@ -171,11 +171,15 @@ impl Copies {
 }
 
 impl NodeFacts {
+    /// Returns the cluster's id for `INFO` and metrics: empty while the node has none.
+    #[must_use]
+    pub fn cluster_text(&self) -> String {
+        self.cluster.known().map(|id| id.to_string()).unwrap_or_default()
+    }
+
     /// Forty hexadecimal digits that stay the same as long as the cluster does.
     pub(super) fn replication_id(&self) -> String {
-        let mut id: String = self.cluster.chars().filter(char::is_ascii_hexdigit).take(40).collect();
-        id.extend(std::iter::repeat_n('0', 40 - id.len()));
-        id
+        format!("{}00000000", self.cluster)
     }
 }
 
@@ -189,6 +193,8 @@ pub(super) fn host_and_port(address: &str) -> (&str, i64) {
 
 #[cfg(test)]
 mod tests {
+    use quorate_settings::ClusterId;
+
     use super::*;
 
     #[test]
@@ -201,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_replication_id_has_forty_digits() {
-        let facts = NodeFacts { cluster: "abc-1".to_owned(), ..NodeFacts::default() };
+        let facts = NodeFacts { cluster: ClusterId(0xabc1 << 112), ..NodeFacts::default() };
         assert_eq!(facts.replication_id(), format!("abc1{}", "0".repeat(36)));
     }
 }

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use quorate_settings::ClusterId;
 use quorate_storage::NodeId;
 use tokio::sync::watch;
 
@@ -36,7 +37,7 @@ struct PeerRecord {
 impl Incarnations {
     /// Counts a connection until the returned guard is dropped.
     pub(super) fn connected(&self, peer: PeerIdentity, source: IpAddr) -> Option<Connected> {
-        if peer.cluster == 0 || peer.node.0 == 0 {
+        if peer.cluster == ClusterId::NONE || peer.node.0 == 0 {
             return None;
         }
         let mut nodes = self.0.peers.lock();
@@ -131,7 +132,8 @@ mod tests {
     #[test]
     fn the_latest_incarnation_is_remembered_and_presence_is_not() {
         let incarnations = Incarnations::default();
-        let peer = |node, incarnation| PeerIdentity { cluster: 7, node: NodeId(node), incarnation };
+        let peer =
+            |node, incarnation| PeerIdentity { cluster: ClusterId(7), node: NodeId(node), incarnation };
         let connected = |peer| incarnations.connected(peer, IpAddr::from([127, 0, 0, 1]));
         let known =
             |node| (incarnations.of(NodeId(node)).incarnation, incarnations.of(NodeId(node)).connections);
@@ -142,6 +144,9 @@ mod tests {
         drop(old);
         assert_eq!(known(1), (5, 0));
         assert!(connected(peer(0, 1)).is_none(), "it has no name");
-        assert!(connected(PeerIdentity { cluster: 0, ..peer(3, 1) }).is_none(), "it has no cluster");
+        assert!(
+            connected(PeerIdentity { cluster: ClusterId(0), ..peer(3, 1) }).is_none(),
+            "it has no cluster"
+        );
     }
 }

@@ -16,6 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quorate_settings::ClusterId;
 use quorate_storage::NodeId;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -81,7 +82,7 @@ impl Target {
         if self.node.0 == 0 || (responder.cluster, responder.node) == (self.from.cluster, self.node) {
             return Ok(());
         }
-        if responder.cluster == 0 {
+        if responder.cluster == ClusterId::NONE {
             return Err(HandshakeError::Rejected(
                 "the node at this address is starting, or has lost its data".to_owned(),
             ));

@@ -18,6 +18,7 @@ use futures_util::{
     future::{self, BoxFuture},
     stream::BoxStream,
 };
+use quorate_settings::ClusterId;
 use quorate_storage::NodeId;
 use tokio::{
     io::AsyncRead,
@@ -213,7 +214,7 @@ fn check_hello(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, Hello
     if hello.to.0 != 0 && hello.to != me.node {
         return Err(HelloError::WrongNode(me.node, hello.to));
     }
-    let formed = me.cluster != 0 && hello.from.cluster != 0;
+    let formed = me.cluster != ClusterId::NONE && hello.from.cluster != ClusterId::NONE;
     if formed && me.cluster != hello.from.cluster {
         return Err(HelloError::OtherCluster);
     }

@@ -20,6 +20,7 @@ use futures_util::{
     future::{BoxFuture, Shared},
 };
 use parking_lot::{Mutex, RwLock};
+use quorate_settings::ClusterId;
 use quorate_storage::NodeId;
 use quorate_tls::Peers;
 use tokio::{
@@ -133,8 +134,8 @@ impl Default for TransportOptions {
 /// The identity that a node presents in every handshake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerIdentity {
-    /// 0 while the cluster is not formed, or not joined.
-    pub cluster: u128,
+    /// `NONE` while the cluster is not formed, or not joined.
+    pub cluster: ClusterId,
     /// 0 until the node has an id.
     pub node: NodeId,
     /// Counts the starts of the node.

@@ -3,6 +3,7 @@
 use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use quorate_settings::ClusterId;
 use quorate_testkit::{Authority, Valid};
 use quorate_tls::{Files, PeersOptions};
 use tokio::sync::Notify;
@@ -56,7 +57,7 @@ impl PeerService for Arc<Echo> {
 }
 
 fn identity(node: u64) -> PeerIdentity {
-    PeerIdentity { cluster: 77, node: NodeId(node), incarnation: 1 }
+    PeerIdentity { cluster: ClusterId(77), node: NodeId(node), incarnation: 1 }
 }
 
 async fn node(identity: PeerIdentity, options: TransportOptions) -> (Transport, Arc<Echo>) {
@@ -168,7 +169,7 @@ async fn only_members_of_the_cluster_get_beyond_the_admin_channel() {
     let addr = member.local_addr().to_string();
     let cases = [
         (PeerIdentity::default(), true, Some("only members")),
-        (PeerIdentity { cluster: 78, ..identity(2) }, false, Some("another cluster")),
+        (PeerIdentity { cluster: ClusterId(78), ..identity(2) }, false, Some("another cluster")),
         (PeerIdentity { node: NodeId(0), ..identity(2) }, true, Some("only members")),
         (identity(1), false, Some("the same ID as this node")),
         (identity(2), true, None),
@@ -248,7 +249,7 @@ async fn addresses_that_reach_another_node_are_skipped() {
     let (one, two, _) = pair().await;
     let here = two.local_addr().to_string();
     let call = || one.call(NodeId(2), Channel::Control, 70, "x".into(), TEST_TIMEOUT);
-    for stranger in [identity(3), PeerIdentity { cluster: 78, ..identity(2) }] {
+    for stranger in [identity(3), PeerIdentity { cluster: ClusterId(78), ..identity(2) }] {
         let place = impostor(stranger).await;
         one.set_advertised_address(NodeId(2), &place);
         let reply = call().await;

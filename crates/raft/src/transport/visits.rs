@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
+use quorate_settings::ClusterId;
 use quorate_storage::NodeId;
 use tokio::time::Instant;
 
@@ -32,7 +33,10 @@ pub(super) struct Visits(Mutex<VecDeque<Visit>>);
 
 /// Whether a hello is that of a member that expects another member, while this node is none.
 pub(super) fn is_visit(me: &PeerIdentity, hello: &Hello) -> bool {
-    me.cluster == 0 && me.node.0 == 0 && hello.from.cluster != 0 && hello.to.0 != 0
+    me.cluster == ClusterId::NONE
+        && me.node.0 == 0
+        && hello.from.cluster != ClusterId::NONE
+        && hello.to.0 != 0
 }
 
 impl Visits {

@@ -28,6 +28,7 @@ use std::io;
 
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit, Mac};
+use quorate_settings::ClusterId;
 use quorate_storage::{NodeId, crc32c};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -138,8 +139,8 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
-fn u128_at(bytes: &[u8], at: usize) -> u128 {
-    u128::from_le_bytes(bytes[at..at + 16].try_into().expect("sixteen bytes"))
+fn cluster_at(bytes: &[u8], at: usize) -> ClusterId {
+    ClusterId::from_le_bytes(bytes[at..at + 16].try_into().expect("sixteen bytes"))
 }
 
 fn encode_hello(hello: &Hello) -> [u8; HELLO_BYTES] {
@@ -168,7 +169,7 @@ fn decode_hello(bytes: &[u8; HELLO_BYTES]) -> Result<Hello, HandshakeError> {
         return Err(invalid("the handshake request is corrupt"));
     }
     let from = PeerIdentity {
-        cluster: u128_at(bytes, 16),
+        cluster: cluster_at(bytes, 16),
         node: NodeId(u64_at(bytes, 32)),
         incarnation: u64_at(bytes, 48),
     };
@@ -265,7 +266,7 @@ pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         return Err(invalid("the peer chose a protocol version that was not offered"));
     }
     let peer = PeerIdentity {
-        cluster: u128_at(&response, 16),
+        cluster: cluster_at(&response, 16),
         node: NodeId(u64_at(&response, 32)),
         incarnation: u64_at(&response, 40),
     };
@@ -342,8 +343,8 @@ mod tests {
     use super::*;
     use crate::wire::kept;
 
-    const ME: PeerIdentity = PeerIdentity { cluster: 5, node: NodeId(1), incarnation: 3 };
-    const YOU: PeerIdentity = PeerIdentity { cluster: 5, node: NodeId(2), incarnation: 9 };
+    const ME: PeerIdentity = PeerIdentity { cluster: ClusterId(5), node: NodeId(1), incarnation: 3 };
+    const YOU: PeerIdentity = PeerIdentity { cluster: ClusterId(5), node: NodeId(2), incarnation: 9 };
 
     async fn handshake(client: &[&'static str], server: &[&'static str], welcome: bool) -> (bool, String) {
         let secrets =

@@ -17,6 +17,7 @@ use quorate_raft::{
     Metrics, Net, NodeId, NodeInfo, Payload, PeerIdentity, Raft, RaftOptions, Role, SnapshotStore,
     StateMachine, TcpNet, Transport, TransportOptions,
 };
+use quorate_settings::ClusterId;
 use quorate_storage::{LogEngineKind, LogOptions, WhenFull, disk::sim::SimDisk};
 use tokio::sync::oneshot;
 
@@ -338,7 +339,7 @@ impl Cluster {
         let listener = TcpNet.bind(listen, false).await.expect("the port is free");
         let transport = Transport::serve(Arc::new(TcpNet), vec![listener], TransportOptions::default())
             .expect("it is bound");
-        transport.set_identity(PeerIdentity { cluster: 1, node: NodeId(id), incarnation: 1 });
+        transport.set_identity(PeerIdentity { cluster: ClusterId(1), node: NodeId(id), incarnation: 1 });
         counter.ballast_bytes.store(self.ballast_bytes, Ordering::Relaxed);
         let components = Components {
             log: log.clone(),

@@ -423,7 +423,7 @@ async fn assembled_schemas_have_the_fields_that_are_sent() {
 }
 
 #[test]
-fn a_status_of_an_older_version_is_read() {
+fn a_status_without_its_optional_fields_is_read() {
     let mut sent = status();
     let of_sites = ["sites", "standby", "copy_age_seconds", "take_over"];
     for name in ["leader_priorities", "durability", "voters_wanted"].into_iter().chain(of_sites) {

@@ -6,6 +6,7 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use quorate_archive::{Archive, Error, Target};
 use quorate_engine::retained::{Entry, LogId};
 use quorate_engine::{ArchiveEnd, ArchivePart, ArchivedHistory};
+use quorate_settings::ClusterId;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -13,9 +14,9 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) struct History(pub(crate) Archive);
 
 impl ArchivedHistory for History {
-    fn end(&self, cluster: u128) -> BoxFuture<'_, Result<Option<ArchiveEnd>, Failure>> {
+    fn end(&self, cluster: ClusterId) -> BoxFuture<'_, Result<Option<ArchiveEnd>, Failure>> {
         async move {
-            let head = self.0.head(cluster.into()).await?;
+            let head = self.0.head(cluster).await?;
             let Some(last) = head.end.last() else { return Ok(None) };
             let entry = match head.end.segment.filter(|segment| segment.last.index == last.index) {
                 Some(segment) => self.0.last_entry(head.id, &segment).await?,
@@ -27,9 +28,9 @@ impl ArchivedHistory for History {
         .boxed()
     }
 
-    fn read(&self, cluster: u128, last: u64) -> BoxStream<'_, Result<ArchivePart, Failure>> {
+    fn read(&self, cluster: ClusterId, last: u64) -> BoxStream<'_, Result<ArchivePart, Failure>> {
         let parts = async move {
-            let timeline = self.0.timeline(self.0.head(cluster.into()).await?.id).await?;
+            let timeline = self.0.timeline(self.0.head(cluster).await?.id).await?;
             let plan = timeline.plan(Target::Index(last))?;
             let snapshot = plan.snapshot.map(|snapshot| self.0.read_snapshot(&timeline, &snapshot));
             let log = self.0.read_log(&timeline, plan.first, plan.last);

@@ -8,9 +8,10 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_archive::{ClusterId, End, Gap, Head, Moment, SegmentFile, SnapshotFile, Timeline};
+use quorate_archive::{Branches, End, Gap, Head, Moment, SegmentFile, SnapshotFile, Timeline};
 use quorate_engine::metrics::MissingReport;
 use quorate_mutations::Mutation;
+use quorate_settings::ClusterId;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 
@@ -477,9 +478,9 @@ impl Leader<'_> {
         let parent = node.lineage().and_then(|lineage| {
             let time_ms = lineage.time_ms.try_into().unwrap_or(i64::MAX);
             let at = quorate_archive::Moment { index: lineage.index, time_ms };
-            Some(quorate_archive::Parent { cluster: lineage.parent?.into(), at })
+            Some(quorate_archive::Parent { cluster: lineage.parent?, at })
         });
-        let replaced = Vec::from_iter(node.replaced_clusters().into_iter().map(ClusterId::from));
+        let replaced = node.replaced_clusters();
         Ok(archive.register_successor(self.id(), node.cluster_time_ms(), parent, &replaced).await?)
     }
 

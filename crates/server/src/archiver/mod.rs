@@ -35,12 +35,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
-use quorate_archive::{Archive, ClusterId};
+use quorate_archive::Archive;
 use quorate_engine::Node;
 use quorate_engine::admin::{Refusal, RefusalKind};
 use quorate_engine::metrics::Reports;
 use quorate_engine::retained::entry_time_ms;
 use quorate_service::{Blocking, restart_on_panic};
+use quorate_settings::ClusterId;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -228,7 +229,7 @@ impl Archiver {
         if let Some(mut leadership) = self.node.leadership().filter(|_| is_serving)
             && let Ok(retained) = self.node.retained()
         {
-            let cluster = ClusterId::from(retained.cluster);
+            let cluster = retained.cluster;
             loop {
                 let role = *leadership.borrow_and_update();
                 let is_running = tokio::select! {
@@ -304,7 +305,7 @@ impl Archiver {
     async fn upload_last_entries(&self) {
         let Ok(retained) = self.node.retained() else { return };
         let limit = LAST_UPLOAD_TIMEOUT.min(Duration::from_millis(self.options.drain_ms_max));
-        let error = match timeout(limit, self.upload_applied(retained.cluster.into())).await {
+        let error = match timeout(limit, self.upload_applied(retained.cluster)).await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("the upload did not finish within {limit:?}"),

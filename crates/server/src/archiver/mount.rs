@@ -3,7 +3,7 @@
 //! The leader creates the directory of a new archive. Under an empty mount point, that would start a second archive on
 //! the local disk. So every node remembers across restarts that the archive has existed.
 
-use quorate_archive::ClusterId;
+use quorate_settings::ClusterId;
 
 use super::Archiver;
 
@@ -14,7 +14,7 @@ impl Archiver {
             return true;
         }
         let Some((location, marker)) = self.directory().zip(self.node.archive_marker()) else { return false };
-        self.node.blocking(move |_| Ok(marker.names(cluster.into(), &location))).await.unwrap_or(false)
+        self.node.blocking(move |_| Ok(marker.names(cluster, &location))).await.unwrap_or(false)
     }
 
     /// Records in the data directory that the archive exists, once that is known. The next call retries a failure.
@@ -25,8 +25,7 @@ impl Archiver {
         };
         let Some(location) = self.directory().filter(|_| is_due) else { return };
         let Some(marker) = self.node.archive_marker() else { return };
-        let is_stored =
-            self.node.blocking(move |_| Ok(marker.store(cluster.into(), &location).is_ok())).await;
+        let is_stored = self.node.blocking(move |_| Ok(marker.store(cluster, &location).is_ok())).await;
         self.state.lock().is_remembered = is_stored.unwrap_or(false);
     }
 

@@ -10,6 +10,7 @@ use quorate_engine::metrics::Reports;
 use quorate_engine::retained::{ArchiveMarker, Entry, Leadership, Retained};
 use quorate_engine::{Error, NodeId};
 use quorate_recovery::Lineage;
+use quorate_settings::ClusterId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::watch;
@@ -21,7 +22,7 @@ interface! {
     pub(super) struct ArchivedNode {
         fn id() -> Option<NodeId>;
         fn lineage() -> Option<Lineage>;
-        fn replaced_clusters() -> Vec<u128>;
+        fn replaced_clusters() -> Vec<ClusterId>;
         fn leadership() -> Option<watch::Receiver<Leadership>>;
         fn cluster_time_ms() -> i64;
         fn applied() -> u64;

@@ -5,7 +5,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use quorate_archive::{Archive, ClusterId, Error, Location};
+use quorate_archive::{Archive, Branches, Error, Location};
+use quorate_settings::ClusterId;
 use tokio::time::sleep;
 
 use super::{Archiver, POLL_INTERVAL};
@@ -32,7 +33,7 @@ impl Archiver {
     async fn restore_problem(&self, cluster: ClusterId) -> Result<Option<String>, Error> {
         let options = &self.options;
         let Some(from) = &options.restore_from else { return Ok(None) };
-        let (location, selected) = (from.parse::<Location>()?, options.restore_cluster.map(ClusterId::from));
+        let (location, selected) = (from.parse::<Location>()?, options.restore_cluster);
         if location != *self.archive.location() {
             // The operator has chosen other data, so only a failure counts.
             let path = location.directory().map(ToOwned::to_owned);

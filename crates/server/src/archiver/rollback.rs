@@ -6,8 +6,9 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use quorate_archive::{ClusterId, Head, Moment};
+use quorate_archive::{Branches, Head, Moment};
 use quorate_engine::retained::entry_time_ms;
+use quorate_settings::ClusterId;
 use tokio::time::sleep;
 
 use super::status::ArchiveBranch;
@@ -96,10 +97,10 @@ impl Archiver {
         let mut closed = Vec::new();
         for id in branches.into_iter().filter(|number| *number < head.branch).map(|n| cluster.branch(n)) {
             let last = self.archive.end(id).await?.last();
-            closed.extend(last.map(|last| ArchiveBranch { cluster: id.to_string(), last: last.into() }));
+            closed.extend(last.map(|last| ArchiveBranch { cluster: id, last: last.into() }));
         }
         let mut state = self.state.lock();
-        (state.status.cluster, state.status.rolled_back) = (Some(head.id.to_string()), closed);
+        (state.status.cluster, state.status.rolled_back) = (Some(head.id), closed);
         Ok(())
     }
 
@@ -112,7 +113,7 @@ impl Archiver {
             }
             // Uploads report an outage. And without the head, this is not the archive but an empty mount point.
             let Ok(branches) = self.archive.branches(cluster).await else { continue };
-            let ids: Vec<_> = branches.into_iter().map(|number| cluster.branch(number).to_string()).collect();
+            let ids: Vec<_> = branches.into_iter().map(|number| cluster.branch(number)).collect();
             let mut state = self.state.lock();
             let status = &mut state.status;
             if status.cluster.as_ref().is_some_and(|head| ids.contains(head)) {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use quorate_archive::{Moment, Timeline};
+use quorate_settings::ClusterId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -42,7 +43,8 @@ pub struct ArchiveStatus {
     /// Why the setting `restore-from` would not restore this cluster after the loss of all disks.
     pub restore_problem: Option<String>,
     /// The id under which the leader uploads. It differs from the cluster's id after a rollback of all nodes.
-    pub cluster: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub cluster: Option<ClusterId>,
     /// The histories that the cluster has lost in a rollback of all nodes, and that the archive keeps.
     pub rolled_back: Vec<ArchiveBranch>,
 }
@@ -52,7 +54,8 @@ pub struct ArchiveStatus {
 #[non_exhaustive]
 pub struct ArchiveBranch {
     /// Its id: the name of its directory, and the value for `quorate restore --cluster`.
-    pub cluster: String,
+    #[schema(value_type = String)]
+    pub cluster: ClusterId,
     /// Its last entry.
     pub last: ArchiveMoment,
 }

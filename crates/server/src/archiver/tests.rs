@@ -3,6 +3,8 @@
 use std::assert_matches;
 use std::path::PathBuf;
 
+use quorate_archive::Branches;
+use quorate_settings::ClusterId;
 use tempfile::TempDir;
 
 use super::*;
@@ -134,20 +136,20 @@ async fn a_panic_of_retention_stops_no_upload() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_leader_notices_entries_beyond_its_log() {
     let fixture = Fixture::start().await;
-    let cluster = ClusterId::from(fixture.node.retained().unwrap().cluster);
+    let cluster = fixture.node.retained().unwrap().cluster;
     let lost =
         quorate_archive::Entry { index: 9000, term: 1, leader: 1, time_ms: 1, kind: 1, data: "lost".into() };
     fixture.archiver.archive.put_segment(cluster, vec![lost], Vec::new()).await.unwrap();
     fixture.wait("the branch is kept", |status| status.rolled_back.len() == 1).await;
     fixture.wait_archived(fixture.write().await).await;
-    assert_eq!(fixture.archiver.status().cluster, Some(cluster.branch(1).to_string()));
+    assert_eq!(fixture.archiver.status().cluster, Some(cluster.branch(1)));
     fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mount_that_appears_during_an_upload_gets_the_entries_that_it_lacks() {
     let fixture = Fixture::start().await;
-    let cluster = ClusterId::from(fixture.node.retained().unwrap().cluster);
+    let cluster = fixture.node.retained().unwrap().cluster;
     fixture.wait_archived(fixture.write().await).await;
     *fixture.archiver.bug.replaced.lock() = Some(fixture.dir.path().join(format!("archive/{cluster}/log")));
     let index = fixture.write().await;
@@ -174,7 +176,7 @@ async fn the_last_upload_fails_if_no_leader_has_started_the_archive() {
     let fixture = Fixture::start().await;
     fixture.thread.finish().await;
     fixture.archiver.state.lock().unarchived = None;
-    let other = ClusterId::from(!fixture.node.retained().unwrap().cluster);
+    let other = ClusterId(!fixture.node.retained().unwrap().cluster.0);
     let result = fixture.archiver.upload_applied(other).await;
     assert_matches!(result, Err(Error::NotStarted));
     fixture.node.stop().await;

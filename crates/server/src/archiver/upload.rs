@@ -5,11 +5,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_archive::{
-    ClusterId, Digest, Entry, Moment, SegmentFile, SnapshotFile, segment_upload_bytes, snapshot_upload_bytes,
+    Digest, Entry, Moment, SegmentFile, SnapshotFile, segment_upload_bytes, snapshot_upload_bytes,
 };
 use quorate_engine::admin::Refusal;
 use quorate_engine::backup::BackupFile;
 use quorate_engine::retained::{StoredSnapshot, entry_time_ms};
+use quorate_settings::ClusterId;
 use tokio::time::sleep;
 
 use super::rollback::History;

@@ -4,6 +4,7 @@
 //! admission, and whether it is out.
 
 use quorate_engine::session::{Admission, MemberFacts, NodeFacts};
+use quorate_settings::ClusterId;
 
 use crate::{HostPort, Roles};
 
@@ -39,7 +40,7 @@ impl Address {
 /// The cluster as this node sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct View {
-    cluster: String,
+    cluster: ClusterId,
     pub(crate) me: u64,
     /// Raft's term, which is Sentinel's epoch.
     pub(crate) epoch: u64,
@@ -76,7 +77,7 @@ impl View {
             Roles::Leader => leader.or(last.filter(is_reachable)),
         };
         View {
-            cluster: facts.cluster.clone(),
+            cluster: facts.cluster,
             me: facts.node,
             epoch: facts.term,
             leader,
@@ -130,12 +131,12 @@ impl View {
 
     /// Returns the 40-digit id of a node's Sentinel, the same on every node.
     pub(super) fn sentinel_id(&self, node: u64) -> String {
-        format!("{:0>32}{:08x}", self.cluster, node & 0xffff_ffff)
+        format!("{}{:08x}", self.cluster, node & 0xffff_ffff)
     }
 
     /// Returns the 40-digit run id of a node, the same on every node.
     pub(crate) fn run_id(&self, node: u64) -> String {
-        format!("{:08x}{:0>32}", node & 0xffff_ffff, self.cluster)
+        format!("{:08x}{}", node & 0xffff_ffff, self.cluster)
     }
 }
 
@@ -168,7 +169,7 @@ pub(crate) mod tests {
             durable: None,
         };
         NodeFacts {
-            cluster: "ab".repeat(16),
+            cluster: ClusterId::from_le_bytes([0xab; 16]),
             node: 2,
             leader: Some(1),
             term: 7,

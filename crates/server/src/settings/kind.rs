@@ -8,8 +8,8 @@ use std::fmt::Display;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use quorate_archive::{ClusterId, Location};
-use quorate_settings::{Bounds, Choice, Number, Setting};
+use quorate_archive::Location;
+use quorate_settings::{Bounds, Choice, ClusterId, Number, Setting};
 
 use super::error::{ValueError, invalid};
 use crate::{Binds, HostPort, PeerPattern};
@@ -166,14 +166,10 @@ pub(crate) const MOMENT: Optional<String> = Optional(displayed("MOMENT", |text| 
     )
 }));
 
-pub(crate) const CLUSTER_ID: Optional<u128> = Optional(Text {
+pub(crate) const CLUSTER_ID: Optional<ClusterId> = Optional(Text {
     placeholder: "ID",
-    read: |text| {
-        text.parse::<ClusterId>()
-            .map(u128::from)
-            .map_err(|_| invalid("cluster id", text, "32 hexadecimal digits"))
-    },
-    write: |id| Some(format!("{id:032x}")),
+    read: |text| text.parse::<ClusterId>().map_err(|_| invalid("cluster id", text, "32 hexadecimal digits")),
+    write: |id| Some(id.to_string()),
 });
 
 /// The permission bits of a file, in octal.

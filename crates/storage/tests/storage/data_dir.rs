@@ -4,6 +4,7 @@ use std::{assert_matches, fs, path::Path, sync::Arc};
 
 use crate::support::*;
 use bytes::Bytes;
+use quorate_settings::ClusterId;
 use quorate_storage::{
     DataDir, DataDirOptions, Error, Identity, LedgerCheck, NodeId, RealDisk, disk::sim::SimDisk,
 };
@@ -71,13 +72,13 @@ fn incarnations_only_go_up_and_identities_do_not_mix() {
     }
     assert!(last > 3);
     let mut dir = sim(7).unwrap();
-    dir.set_cluster_id(5).unwrap();
-    dir.set_cluster_id(5).unwrap();
-    assert_matches!(dir.set_cluster_id(6), Err(Error::Identity { .. }));
+    dir.set_cluster_id(ClusterId(5)).unwrap();
+    dir.set_cluster_id(ClusterId(5)).unwrap();
+    assert_matches!(dir.set_cluster_id(ClusterId(6)), Err(Error::Identity { .. }));
     drop(dir);
     disk.restart();
     assert_matches!(sim(8), Err(Error::Identity { .. }));
-    assert_eq!(sim(7).unwrap().identity.cluster_id, Some(5));
+    assert_eq!(sim(7).unwrap().identity.cluster_id, Some(ClusterId(5)));
     let mut content = disk.content("identity").unwrap();
     content[30] ^= 1;
     disk.put("identity", &content);
@@ -96,7 +97,7 @@ fn a_directory_without_a_cluster_takes_another_node_id() {
     disk.restart();
     let mut dir = open(5).unwrap();
     assert_eq!((dir.identity.node_id, dir.identity.incarnation), (NodeId(5), 2));
-    dir.set_cluster_id(1).unwrap();
+    dir.set_cluster_id(ClusterId(1)).unwrap();
     drop(dir);
     disk.restart();
     assert_matches!(open(4), Err(Error::Identity { .. }));
@@ -112,7 +113,7 @@ fn a_power_cut_during_quarantine_is_recoverable() {
             let disk = SimDisk::new(seed);
             let open = |node| open_sim_dir(&disk, node);
             let mut dir = open(7).unwrap();
-            dir.set_cluster_id(5).unwrap();
+            dir.set_cluster_id(ClusterId(5)).unwrap();
             append(&dir.log, entries(1, 0..300)).unwrap();
             dir.log.close().unwrap();
             drop(dir);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::support::*;
 use bytes::Bytes;
+use quorate_settings::ClusterId;
 use quorate_storage::{
     Error, NodeId, SnapshotStore,
     disk::{Disk, sim::SimDisk},
@@ -59,13 +60,13 @@ fn snapshot() {
 fn identity() {
     let open = |disk: &SimDisk| open_sim_dir(disk, 3).unwrap();
     let disk = SimDisk::new(1);
-    open(&disk).set_cluster_id(0x0123_4567_89ab_cdef_0011_2233_4455_6677).unwrap();
+    open(&disk).set_cluster_id(ClusterId(0x0123_4567_89ab_cdef_0011_2233_4455_6677)).unwrap();
     let golden = kept::check_file("tests/fixtures/v1/identity", &disk.content("identity").unwrap());
     let disk = SimDisk::new(2);
     disk.put("identity", &golden);
     let identity = open(&disk).identity;
     assert_eq!((identity.incarnation, identity.node_id), (2, NodeId(3)));
-    assert_eq!(identity.cluster_id, Some(0x0123_4567_89ab_cdef_0011_2233_4455_6677));
+    assert_eq!(identity.cluster_id, Some(ClusterId(0x0123_4567_89ab_cdef_0011_2233_4455_6677)));
 }
 
 #[test]

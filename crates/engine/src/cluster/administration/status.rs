@@ -57,7 +57,7 @@ impl Cluster {
         let is_alive = |id: &&NodeId| nodes.get(&id.0).is_some_and(|node| node.alive);
         let has_majority = |set: &BTreeSet<NodeId>| set.iter().filter(is_alive).count() > set.len() / 2;
         ClusterStatus {
-            cluster: format!("{:032x}", self.cluster_id),
+            cluster: self.cluster_id.to_string(),
             answered_by: self.me.0,
             term: leadership.term,
             leader: leadership.leader.map(|leader| leader.0),
@@ -86,7 +86,7 @@ impl Cluster {
             clock_ahead_ms: None,
         };
         ClusterStatus {
-            cluster: format!("{:032x}", self.cluster_id),
+            cluster: self.cluster_id.to_string(),
             answered_by: self.me.0,
             term: 0,
             leader: None,

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use quorate_raft::LogId;
+use quorate_settings::ClusterId;
 use serde::{Deserialize, Serialize};
 
 /// A request to plan a take-over, or to start one.
@@ -27,7 +28,8 @@ pub struct TakeOverPlan {
     /// Identifies the plan. It changes with the survivors, the new voters and the known writes.
     pub id: String,
     /// The id of the cluster that is replaced.
-    pub cluster: String,
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub cluster: ClusterId,
     /// Its members.
     pub nodes: Vec<PlannedNode>,
     /// The last entry in its archive. Null if the archive is not used.
@@ -39,7 +41,8 @@ pub struct TakeOverPlan {
     /// What else an operator should know before starting it.
     pub warnings: Vec<String>,
     /// The id of the new cluster, once the take-over has been started.
-    pub successor: Option<String>,
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
+    pub successor: Option<ClusterId>,
 }
 
 /// One member in a plan.
@@ -99,7 +102,8 @@ pub struct TakeOverStatus {
     /// The state in words: what the node waits for, or why it has stopped. Empty in the state `none`.
     pub detail: String,
     /// The id of the new cluster that the state refers to.
-    pub successor: Option<String>,
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
+    pub successor: Option<ClusterId>,
     /// Other clusters that serve a copy of this cluster's data at its members' addresses, without a take-over.
     pub rivals: Vec<Rival>,
 }
@@ -139,7 +143,8 @@ impl TakeOverState {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Rival {
     /// Its id.
-    pub cluster: String,
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub cluster: ClusterId,
     /// The peer address of one of its nodes.
     pub peer: String,
 }
@@ -149,7 +154,8 @@ pub struct Rival {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StrandedWrites {
     /// The id of the successor.
-    pub successor: String,
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub successor: ClusterId,
     /// The successor has all writes up to this time.
     pub after_ms: i64,
     /// The number of changed keys.

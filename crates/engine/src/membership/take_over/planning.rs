@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use quorate_machine::level;
 use quorate_mutations::Mutation;
+use quorate_settings::ClusterId;
 
-use super::{
-    Host, LogEnd, Plan, PlannedNode, QUIET_TIMEOUT, Replaced, Standing, Survivor, TakeOverPlan, hex,
-};
+use super::{Host, LogEnd, Plan, PlannedNode, QUIET_TIMEOUT, Replaced, Standing, Survivor, TakeOverPlan};
 use crate::membership::admin::{Refusal, RefusalKind};
 use crate::membership::rules::reject;
 
@@ -88,14 +87,14 @@ impl Survey {
         let committed = ends.values().chain(&plan.archive).map(|end| end.committed.index).max();
         let identity = format!(
             "{} {:?} {:?} {committed:?} {}",
-            own.cluster,
+            own.cluster.0,
             ends.keys(),
             choice.voters,
             self.is_reversal
         );
         let described = TakeOverPlan {
             id: format!("{:08x}", quorate_storage::crc32c(identity.as_bytes())),
-            cluster: hex(own.cluster),
+            cluster: own.cluster,
             nodes: members.iter().map(node).collect(),
             archive: plan.archive.as_ref().map(LogEnd::last),
             source: (!choice.is_from_archive).then_some(choice.founder),
@@ -124,11 +123,11 @@ impl Survey {
             }
             Reply::Standing(theirs) => theirs,
         };
-        if theirs.cluster == 0 {
+        if theirs.cluster == ClusterId::NONE {
             return Ok(Err("it has no data".to_owned()));
         }
         if theirs.cluster != self.own.cluster {
-            return Ok(Err(format!("it belongs to cluster {}", hex(theirs.cluster))));
+            return Ok(Err(format!("it belongs to cluster {}", theirs.cluster)));
         }
         match &theirs.survivor {
             _ if theirs.number != number => {
@@ -169,7 +168,7 @@ impl Survey {
                 let detail = format!(
                     "cluster {} has already taken over; run `quorate cluster rejoin` on this node, or reverse that \
                      take-over if it was a mistake",
-                    hex(fence.successor)
+                    fence.successor
                 );
                 return Err(reject(RefusalKind::Invalid, detail));
             }
@@ -183,7 +182,7 @@ impl Survey {
     }
 
     /// Returns the successors of aborted plans. An unreachable founder may have formed one.
-    fn aborted_successors(&self) -> BTreeSet<u128> {
+    fn aborted_successors(&self) -> BTreeSet<ClusterId> {
         let others = self.members.values().filter_map(|(_, reply)| match reply {
             Reply::Standing(theirs) => Some(&**theirs),
             Reply::Unable | Reply::Unreachable(_) => None,
@@ -197,7 +196,7 @@ impl Survey {
         if let Some(fence) = self.own.fence.as_ref().filter(|_| self.is_reversal) {
             warnings.push(format!(
                 "cluster {} stops serving, and none of the writes that it has taken is carried over",
-                hex(fence.successor)
+                fence.successor
             ));
         }
         if let Err(why) = &self.archive {

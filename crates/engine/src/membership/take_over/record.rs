@@ -1,6 +1,7 @@
 //! A node's durable state in take-overs, and how each [`Standing`] that it receives changes that state.
 
 use quorate_mutations::Mutation;
+use quorate_settings::{ClusterId, id_as_number};
 use serde::{Deserialize, Serialize};
 
 use super::{Abandoned, Attempt, Decision, Fence, LogEnd, Plan, Replaced, Standing, Survivor};
@@ -20,9 +21,11 @@ pub(crate) struct Record {
     pub(crate) abandoned: Vec<Abandoned>,
     pub(crate) fence: Option<Fence>,
     /// The fenced cluster that the node is leaving for its successor.
-    pub(crate) leaving: Option<u128>,
+    #[serde(with = "id_as_number")]
+    pub(crate) leaving: Option<ClusterId>,
     /// The node's cluster, and the clusters from which that one has taken over.
-    pub(crate) replaced: (u128, Vec<Replaced>),
+    #[serde(with = "id_as_number")]
+    pub(crate) replaced: (ClusterId, Vec<Replaced>),
 }
 
 /// Why a node must not run Raft.
@@ -35,8 +38,8 @@ pub(crate) enum Hold<'a> {
 }
 
 impl Record {
-    /// Returns the hold of a node whose data directory belongs to `cluster`, or to none with 0.
-    pub(crate) fn hold(&self, cluster: u128) -> Option<Hold<'_>> {
+    /// Returns the hold of a node whose data directory belongs to `cluster`, which may be `NONE`.
+    pub(crate) fn hold(&self, cluster: ClusterId) -> Option<Hold<'_>> {
         match (&self.attempt, &self.fence) {
             (Some(Attempt { plan, decision: Some(decision), is_formed: false, .. }), _) => {
                 Some(Hold::Forming(plan, decision))
@@ -51,7 +54,7 @@ impl Record {
     }
 
     /// Returns the node's standing, apart from what it knows at run time.
-    pub(crate) fn standing(&self, stored: u128) -> Standing {
+    pub(crate) fn standing(&self, stored: ClusterId) -> Standing {
         let cluster = match self.hold(stored) {
             Some(Hold::Forming(plan, _)) => plan.successor,
             _ => self.leaving.unwrap_or(stored),
@@ -68,7 +71,7 @@ impl Record {
 
     /// Takes the step that follows from another node's standing.
     pub(crate) fn learn(&mut self, own: &Standing, theirs: &Standing) {
-        if own.cluster == 0 {
+        if own.cluster == ClusterId::NONE {
             return;
         }
         if theirs.cluster == own.cluster && own.replaced.is_empty() && !theirs.replaced.is_empty() {
@@ -100,7 +103,7 @@ impl Record {
     }
 
     /// Commits the node to a plan, unless it has abandoned that.
-    pub(crate) fn decide(&mut self, successor: u128, decision: Decision) {
+    pub(crate) fn decide(&mut self, successor: ClusterId, decision: Decision) {
         let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.plan.successor == successor)
         else {
             return;

@@ -1,11 +1,13 @@
 use std::assert_matches;
 
+use quorate_settings::ClusterId;
+
 use super::*;
 use crate::membership::admin::RefusalKind;
 use crate::membership::rules::tests::members;
 
-const OLD: u128 = 7;
-const NEW: u128 = u128::MAX;
+const OLD: ClusterId = ClusterId(7);
+const NEW: ClusterId = ClusterId(u128::MAX);
 
 fn end(committed: (u64, u64), tail: &[(u64, u64)]) -> LogEnd {
     let id = |&(term, index): &(u64, u64)| EntryId { term, leader: 1, index };
@@ -163,14 +165,17 @@ fn a_reversal_fences_the_successor() {
     one.hears(&four);
     let mut survey = Survey { own: one.standing(), ..survey(&[1, 2, 3], |_| ()) };
     survey.is_reversal = true;
-    let reversal = Plan { successor: 9, ..survey.plan().unwrap().0 };
+    let reversal = Plan { successor: ClusterId(9), ..survey.plan().unwrap().0 };
     let mut frozen = Node(1, Record { fence: one.1.fence, ..Node::frozen(1, reversal.clone()).1 });
     frozen.hears(&four);
     assert_matches!(frozen.1.hold(OLD), Some(Hold::Frozen(_)));
     let mut one = Node::decided(1, reversal);
     one.hears(&four);
     four.hears(&one);
-    assert_eq!((one.standing().fence, four.standing().fence.map(|fence| fence.successor)), (None, Some(9)));
+    assert_eq!(
+        (one.standing().fence, four.standing().fence.map(|fence| fence.successor)),
+        (None, Some(ClusterId(9)))
+    );
 }
 
 #[test]
@@ -183,19 +188,27 @@ fn a_restored_copy_is_a_rival_and_fences_nobody() {
     };
     let old = Standing { is_serving: true, ..running(1) };
     let mut record = Record::default();
-    record.learn(&old, &restored(8, Some(OLD)));
+    record.learn(&old, &restored(ClusterId(8), Some(OLD)));
     assert_eq!(record, Record::default());
-    assert!(old.is_rival_of(&restored(8, Some(OLD))) && restored(8, None).is_rival_of(&old));
-    assert!(restored(8, Some(OLD)).is_rival_of(&restored(9, Some(OLD))));
-    assert!(!old.is_rival_of(&restored(8, Some(1))) && !running(1).is_rival_of(&restored(8, Some(OLD))));
+    assert!(
+        old.is_rival_of(&restored(ClusterId(8), Some(OLD))) && restored(ClusterId(8), None).is_rival_of(&old)
+    );
+    assert!(restored(ClusterId(8), Some(OLD)).is_rival_of(&restored(ClusterId(9), Some(OLD))));
+    assert!(
+        !old.is_rival_of(&restored(ClusterId(8), Some(ClusterId(1))))
+            && !running(1).is_rival_of(&restored(ClusterId(8), Some(OLD)))
+    );
 }
 
 #[test]
 fn the_stored_record_is_pinned() {
     let mut node = Node::decided(4, plan(&[4]));
-    node.1.abandon(&Plan { successor: 3, ..plan(&[4]) }, "aborted".into());
-    node.1.fence =
-        Some(Fence { successor: 9, replaced: node.1.replaced.1.clone(), addresses: vec!["a:1".into()] });
+    node.1.abandon(&Plan { successor: ClusterId(3), ..plan(&[4]) }, "aborted".into());
+    node.1.fence = Some(Fence {
+        successor: ClusterId(9),
+        replaced: node.1.replaced.1.clone(),
+        addresses: vec!["a:1".into()],
+    });
     node.1.attempt.iter_mut().for_each(|attempt| attempt.plan.lost.retain(|number, _| *number == 1));
     let stored = include_str!("record-v1.json").trim_end();
     assert_eq!(serde_json::to_string(&node.1).unwrap(), stored);
@@ -224,18 +237,27 @@ fn a_survivor_that_has_aborted_too_late_can_still_form_the_successor() {
 fn the_next_take_over_fences_the_successor_of_an_aborted_one() {
     let (mut four, five) = aborted_too_late();
     let next = Survey { own: five.standing(), ..survey(&[5, 6], |_| ()) }.plan().unwrap().0;
-    let mut five = Node::decided(5, Plan { successor: 9, ..next });
+    let mut five = Node::decided(5, Plan { successor: ClusterId(9), ..next });
     five.hears(&four);
     four.hears(&five);
-    assert_eq!((five.standing().fence, four.standing().fence.map(|fence| fence.successor)), (None, Some(9)));
+    assert_eq!(
+        (five.standing().fence, four.standing().fence.map(|fence| fence.successor)),
+        (None, Some(ClusterId(9)))
+    );
 }
 
 #[test]
 fn two_successors_of_one_cluster_are_rivals_after_further_take_overs() {
-    let successor = |cluster, earlier: [u128; 2]| {
+    let successor = |cluster, earlier: [ClusterId; 2]| {
         let replaced = earlier.map(|cluster| Replaced { cluster, ..Replaced::default() }).into();
         Standing { cluster, replaced, is_serving: true, ..Standing::default() }
     };
-    assert!(successor(1, [OLD, 2]).is_rival_of(&successor(3, [OLD, 4])));
-    assert!(!successor(1, [5, 2]).is_rival_of(&successor(3, [OLD, 4])));
+    assert!(
+        successor(ClusterId(1), [OLD, ClusterId(2)])
+            .is_rival_of(&successor(ClusterId(3), [OLD, ClusterId(4)]))
+    );
+    assert!(
+        !successor(ClusterId(1), [ClusterId(5), ClusterId(2)])
+            .is_rival_of(&successor(ClusterId(3), [OLD, ClusterId(4)]))
+    );
 }

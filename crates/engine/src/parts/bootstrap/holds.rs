@@ -20,6 +20,7 @@ use quorate_raft::{NodeId, ServiceError};
 use quorate_recovery::FirstSnapshot;
 use quorate_recovery::replay::Replay;
 use quorate_recovery::take_over::{self, LocalCopy};
+use quorate_settings::ClusterId;
 use quorate_storage::{DataDir, DirLock, Disk, Identity, TakeOverFiles};
 
 use super::Bootstrap;
@@ -27,7 +28,7 @@ use crate::clients::outage::Outage;
 use crate::cluster::formation::{self, Membership, Newcomer};
 use crate::membership::rules;
 use crate::membership::take_over::{
-    Attempt, Choice, Decision, Fence, Hold, LogEnd, Plan, Reply, StrandedKey, StrandedWrites, Survivor, hex,
+    Attempt, Choice, Decision, Fence, Hold, LogEnd, Plan, Reply, StrandedKey, StrandedWrites, Survivor,
 };
 use crate::parts::succession::describe;
 use crate::parts::{ArchivePart, Error};
@@ -62,7 +63,9 @@ impl Bootstrap {
                 Hold::Frozen(attempt) => self.wait_for_decision(attempt, restore).await?,
                 Hold::Forming(plan, decision) => self.move_to_successor(plan, decision, cluster, restore)?,
                 Hold::Fenced(fence) => self.wait_for_operator(fence, cluster, restore).await?,
-                Hold::Rejoining(_) => self.rejoin(record.leaving.unwrap_or(0), cluster, restore).await?,
+                Hold::Rejoining(_) => {
+                    self.rejoin(record.leaving.unwrap_or(ClusterId::NONE), cluster, restore).await?
+                }
             }
         }
         self.context.outage.set_stage(Outage::None);
@@ -240,7 +243,7 @@ impl Bootstrap {
 
     async fn replay_archive(
         &self,
-        cluster: u128,
+        cluster: ClusterId,
         last: u64,
         restore: &Restore,
     ) -> Result<Replay, ServiceError> {
@@ -275,19 +278,19 @@ impl Bootstrap {
         }
     }
 
-    /// `cluster` is that of the data directory, or 0.
+    /// `cluster` is that of the data directory, or `NONE`.
     fn move_to_successor(
         &self,
         plan: &Plan,
         decision: &Decision,
-        cluster: u128,
+        cluster: ClusterId,
         restore: &Restore,
     ) -> Result<(), Error> {
         let disk = &restore.disk;
         if cluster != plan.successor {
             let lock = DirLock::take(disk.as_ref()).map_err(storage)?;
-            if cluster != 0 {
-                let why = format!("cluster {} has taken over from this one", hex(plan.successor));
+            if cluster != ClusterId::NONE {
+                let why = format!("cluster {} has taken over from this one", plan.successor);
                 DataDir::quarantine(disk.as_ref(), &why).map_err(storage)?;
             }
             let number = self.succession.standing().number;
@@ -299,14 +302,23 @@ impl Bootstrap {
             directory.set_cluster_id(plan.successor).map_err(storage)?;
             directory.log.close().map_err(storage)?;
         }
-        tracing::warn!(cluster = hex(plan.successor), "took over from the state at {}", decision.lineage);
+        tracing::warn!(
+            cluster = plan.successor.to_string(),
+            "took over from the state at {}",
+            decision.lineage
+        );
         self.succession.load(disk).map_err(storage)?;
         let formed = |attempt: &mut Attempt| attempt.is_formed = true;
         self.succession.change(|record| record.attempt.iter_mut().for_each(formed)).map_err(storage)
     }
 
     /// Returns once the fence has changed, or an operator has acted.
-    async fn wait_for_operator(&self, fence: &Fence, cluster: u128, restore: &Restore) -> Result<(), Error> {
+    async fn wait_for_operator(
+        &self,
+        fence: &Fence,
+        cluster: ClusterId,
+        restore: &Restore,
+    ) -> Result<(), Error> {
         let succession = &self.succession;
         let directory = self.open_own(&restore.disk)?;
         let (copy, node, known) = (LocalCopy::of(&directory), directory.identity.node_id, fence.clone());
@@ -320,10 +332,10 @@ impl Bootstrap {
         directory.log.close().map_err(storage)
     }
 
-    /// Leaves the cluster `former`. `cluster` is that of the data directory, or 0.
-    async fn rejoin(&self, former: u128, cluster: u128, restore: &Restore) -> Result<(), Error> {
+    /// Leaves the cluster `former`. `cluster` is that of the data directory, or `NONE`.
+    async fn rejoin(&self, former: ClusterId, cluster: ClusterId, restore: &Restore) -> Result<(), Error> {
         let (succession, disk) = (&self.succession, &restore.disk);
-        if cluster == former || cluster == 0 {
+        if cluster == former || cluster == ClusterId::NONE {
             let lock = DirLock::take(disk.as_ref()).map_err(storage)?;
             if cluster == former {
                 let why = "another cluster has taken over from this one, and may lack its last writes";
@@ -345,7 +357,7 @@ impl Bootstrap {
     }
 
     /// The settings may name nodes of the old cluster that are not fenced yet.
-    async fn join_successor(&self, former: u128) -> Option<formation::AssignedIdentity> {
+    async fn join_successor(&self, former: ClusterId) -> Option<formation::AssignedIdentity> {
         let own = self.succession.standing();
         let fence = own.fence?;
         let replies = fence.addresses.iter().zip(self.succession.meet(&fence.addresses).await);
@@ -371,7 +383,7 @@ fn inspect(
     copy: &LocalCopy,
     node: NodeId,
     fence: &Fence,
-    cluster: u128,
+    cluster: ClusterId,
 ) -> Result<(Survivor, StrandedWrites), ServiceError> {
     let branch = fence.of(cluster).ok_or("the node is not fenced")?;
     let (included, last) = (&branch.included, branch.included.last().index);
@@ -392,7 +404,7 @@ fn inspect(
         (bytes <= STRANDED_BYTES_MAX).then(|| StrandedKey { db: (*db).into(), key, writes: *writes })
     });
     let stranded = StrandedWrites {
-        successor: hex(fence.successor),
+        successor: fence.successor,
         after_ms: branch.missing_after_ms,
         key_count: changed.keys.len() as u64,
         keys: listed.collect(),

@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_raft::{Channel, NodeId, Peer};
+use quorate_settings::ClusterId;
 use serde::{Deserialize, Serialize};
 
 pub use self::entries::{MalformedEntries, decode_entries, encode_entries};
@@ -45,7 +46,8 @@ const REJECTED: u8 = 1;
 pub struct LogRange {
     /// The cluster's id in hexadecimal.
     #[cfg_attr(feature = "openapi", schema(required))]
-    pub cluster: String,
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub cluster: ClusterId,
     /// The first entry. From 0, a replay needs no snapshot. It is `last + 1` if only a snapshot is left.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub first: u64,
@@ -173,7 +175,7 @@ impl LogAccess {
             bytes: snapshot.bytes,
         });
         Ok(LogRange {
-            cluster: format!("{:032x}", retained.cluster),
+            cluster: retained.cluster,
             first: retained.entries.start,
             last: retained.entries.end.saturating_sub(1),
             time_ms: now_ms.max(retained.time_ms).max(0) as u64,

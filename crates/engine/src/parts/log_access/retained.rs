@@ -8,6 +8,7 @@ use std::time::Duration;
 
 pub use quorate_raft::{Entry, LeaderId, Leadership, LogId};
 use quorate_raft::{Log, SnapshotStore};
+use quorate_settings::ClusterId;
 pub use quorate_storage::ArchiveMarker;
 use quorate_storage::{EntryKind, SnapshotInfo};
 
@@ -32,7 +33,7 @@ pub struct Holds {
 #[non_exhaustive]
 pub struct Retained {
     /// The cluster's id.
-    pub cluster: u128,
+    pub cluster: ClusterId,
     /// The applied entries that are on a majority of disks, and still in the log.
     pub entries: Range<u64>,
     /// The snapshots, newest first. The log continues those whose index is at least `entries.start - 1`.

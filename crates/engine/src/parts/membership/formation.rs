@@ -8,7 +8,7 @@ use crate::cluster::formation::{FormRequest, Membership};
 use crate::cluster::former_cluster;
 use crate::membership::introductions::Introduction;
 use crate::parts::Stage;
-use crate::replication::peers::{Discovered, Form, cluster_id};
+use crate::replication::peers::{Discovered, Form};
 
 impl Member {
     fn number(&self) -> Option<u32> {
@@ -36,7 +36,7 @@ impl Member {
                 (false, may_have_cluster || lifecycle.stage() != Stage::Blank)
             }
         };
-        let cluster = (identity.cluster != 0).then(|| format!("{:032x}", identity.cluster));
+        let cluster = identity.cluster.known();
         // Read last: the status is set before the node stops being undecided, and before it has an identity.
         let (restore, addresses) = (peers.restore_status(), config.announce.clone());
         Discovered { number: self.number(), cluster, formed, undecided, addresses, restore }
@@ -48,17 +48,21 @@ impl Member {
         form: Form,
         startup: &mpsc::Sender<FormRequest>,
     ) -> Result<(), ServiceError> {
-        let cluster_id = cluster_id(&form.cluster).ok_or("the cluster ID is malformed")?;
+        let cluster_id = form.cluster.known().ok_or("the cluster ID is malformed")?;
         let mine = self.peers.transport().identity().cluster;
-        if mine != 0 && mine != cluster_id {
-            return Err(format!("this node already belongs to cluster {mine:032x}").into());
+        if mine.known().is_some_and(|mine| mine != cluster_id) {
+            return Err(format!("this node already belongs to cluster {mine}").into());
         }
         // Until it has read its data directory, it does not know whether it was restored.
-        if mine == 0 && self.lifecycle.stage() != Stage::Blank {
+        if mine.known().is_none() && self.lifecycle.stage() != Stage::Blank {
             return Err("the node is starting".into());
         }
-        self.peers.restore_status().check(self.number().unwrap_or_default(), mine != 0, form.restore)?;
-        if mine != 0 {
+        self.peers.restore_status().check(
+            self.number().unwrap_or_default(),
+            mine.known().is_some(),
+            form.restore,
+        )?;
+        if mine.known().is_some() {
             return Ok(());
         }
         let (durable, made_durable) = oneshot::channel();
@@ -69,7 +73,7 @@ impl Member {
 
     /// Checks whether a peer's introduction shows that this node runs on an old disk image.
     pub(crate) fn check_introduction(&self, theirs: &Introduction) {
-        let own = format!("{:032x}", self.peers.transport().identity().cluster);
+        let own = self.peers.transport().identity().cluster;
         if theirs.cluster == Some(own) && theirs.has_log == Some(true) {
             self.check_peer_is_known(NodeId(theirs.node));
         }

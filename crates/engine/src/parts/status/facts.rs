@@ -56,7 +56,7 @@ impl Status {
             durable: metrics.replication.get(id).map(|matched| index(*matched)),
         });
         NodeFacts {
-            cluster: format!("{:032x}", replication.identity().cluster),
+            cluster: replication.identity().cluster,
             node: replication.identity().node.0,
             run_id,
             role: Some(role),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use quorate_raft::{LogId, ServiceError};
+use quorate_settings::ClusterId;
 use quorate_storage::Entry;
 
 use super::Succession;
@@ -16,10 +17,10 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Read access to an archive.
 pub trait ArchivedHistory: Send + Sync {
     /// Returns the end of a cluster's archive, or `None` if it is empty.
-    fn end(&self, cluster: u128) -> BoxFuture<'_, Result<Option<ArchiveEnd>, ServiceError>>;
+    fn end(&self, cluster: ClusterId) -> BoxFuture<'_, Result<Option<ArchiveEnd>, ServiceError>>;
 
     /// Returns what restores a cluster to the entry `last`: the parts of a snapshot, if any, and then entries.
-    fn read(&self, cluster: u128, last: u64) -> BoxStream<'_, Result<ArchivePart, ServiceError>>;
+    fn read(&self, cluster: ClusterId, last: u64) -> BoxStream<'_, Result<ArchivePart, ServiceError>>;
 }
 
 /// The last state in an archive.
@@ -41,7 +42,10 @@ pub enum ArchivePart {
 
 impl Succession {
     /// Returns the end of a cluster's archive, if this node has one, or why it cannot be read.
-    pub(in crate::parts) async fn archive_end(&self, cluster: u128) -> Result<Option<ArchiveEnd>, String> {
+    pub(in crate::parts) async fn archive_end(
+        &self,
+        cluster: ClusterId,
+    ) -> Result<Option<ArchiveEnd>, String> {
         let Some(archive) = &self.config.archive else { return Ok(None) };
         match tokio::time::timeout(ARCHIVE_TIMEOUT, archive.end(cluster)).await {
             Ok(end) => end.map_err(|error| error.to_string()),

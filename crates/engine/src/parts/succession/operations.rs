@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_settings::ClusterId;
 
 use super::{EXCHANGE_TIMEOUT, RIVAL_TIMEOUT, Succession, describe};
 use crate::membership::admin::{Done, Refusal, RefusalKind};
 use crate::membership::rules::{reject, unavailable};
 use crate::membership::take_over::{
     Hold, LogEnd, Plan, Reply, Rival, Standing, StrandedWrites, Survey, TakeOverPlan, TakeOverRequest,
-    TakeOverState, TakeOverStatus, hex,
+    TakeOverState, TakeOverStatus,
 };
 use crate::parts::Phase;
 
@@ -38,12 +39,10 @@ impl Succession {
             }
             (None, Some(last)) => (TakeOverState::Aborted, last.successor, last.reason.clone()),
             (None, None) => match record.standing(cluster).replaced.last() {
-                Some(parent) => (
-                    TakeOverState::Done,
-                    cluster,
-                    format!("this cluster has replaced {}", hex(parent.cluster)),
-                ),
-                None => (TakeOverState::None, 0, String::new()),
+                Some(parent) => {
+                    (TakeOverState::Done, cluster, format!("this cluster has replaced {}", parent.cluster))
+                }
+                None => (TakeOverState::None, ClusterId::NONE, String::new()),
             },
         };
         let rivals = self.rivals.lock();
@@ -51,13 +50,13 @@ impl Succession {
         TakeOverStatus {
             state,
             detail,
-            successor: (successor != 0).then(|| hex(successor)),
-            rivals: rivals.map(|(id, (peer, _))| Rival { cluster: hex(*id), peer: peer.clone() }).collect(),
+            successor: successor.known(),
+            rivals: rivals.map(|(id, (peer, _))| Rival { cluster: *id, peer: peer.clone() }).collect(),
         }
     }
 
     /// Returns the clusters from which this node's cluster has taken over.
-    pub(crate) fn replaced_clusters(&self) -> Vec<u128> {
+    pub(crate) fn replaced_clusters(&self) -> Vec<ClusterId> {
         let replaced = self.record.borrow().standing(self.identity().0).replaced;
         replaced.into_iter().map(|one| one.cluster).collect()
     }
@@ -74,9 +73,8 @@ impl Succession {
                 return Err(reject(RefusalKind::Unsafe, detail));
             }
         }
-        let seeds = &self.config.seeds;
-        let plan = Plan { successor: (u128::from(seeds()) << 64 | u128::from(seeds())).max(1), ..plan };
-        let (successor, mut is_frozen) = (hex(plan.successor), false);
+        let plan = Plan { successor: ClusterId::random(&*self.config.seeds), ..plan };
+        let (successor, mut is_frozen) = (plan.successor, false);
         let changed = self.change(|record| {
             let own = self.standing();
             if let Some(survivor) = own.survivor.filter(|_| own.fence.is_some() == request.reverse) {
@@ -88,7 +86,7 @@ impl Succession {
         if !is_frozen {
             return Err(reject(RefusalKind::Busy, "this node's state has just changed; try again"));
         }
-        tracing::warn!(successor, plan = described.id, "starting a take-over");
+        tracing::warn!(successor = successor.to_string(), plan = described.id, "starting a take-over");
         Ok(TakeOverPlan { successor: Some(successor), ..described })
     }
 
@@ -215,7 +213,7 @@ impl Succession {
             return Err(unavailable(format!(
                 "cluster {} is unreachable or has no quorum, so this node may have the only copy; nothing was changed. \
                  If that cluster is lost for good, run `quorate cluster take-over --reverse`",
-                hex(fence.successor)
+                fence.successor
             )));
         }
         let changed = self.change(|record| {

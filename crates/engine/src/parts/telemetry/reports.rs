@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use quorate_raft::{CallError, Channel, NodeId, Peer};
+use quorate_settings::ClusterId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -83,7 +84,9 @@ impl Telemetry {
     /// Replies to a peer's request for a section.
     pub(crate) async fn serve_report(&self, from: Peer, body: &[u8]) -> Result<Bytes, ReportError> {
         // The admin channel is also open to nodes that have yet to join.
-        if from.identity.cluster == 0 || from.identity.cluster != self.peers.transport().identity().cluster {
+        if from.identity.cluster == ClusterId::NONE
+            || from.identity.cluster != self.peers.transport().identity().cluster
+        {
             return Err(ReportError::NotMember);
         }
         self.build(serde_json::from_slice(body)?).await

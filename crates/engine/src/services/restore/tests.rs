@@ -1,6 +1,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use quorate_settings::ClusterId;
 use tempfile::TempDir;
 
 use super::*;
@@ -74,7 +75,7 @@ async fn a_founder_that_lost_its_disk_after_form_cannot_form_an_empty_cluster() 
     let (two, three) = (site.start(2, None).await, site.start(3, None).await);
     // The only message that node 1 sent before it lost its disk.
     let restore = RestoreStatus { lineage: Some(lineage), at_start: false };
-    let form = Form { cluster: format!("{:032x}", 7), restore };
+    let form = Form { cluster: ClusterId(7), restore };
     while three.inner.common.peers.call_address::<()>(&site.peers[&2], FORM, &form, TIMEOUT).await.is_err() {
         tokio::task::yield_now().await;
     }
@@ -94,7 +95,7 @@ async fn a_restored_node_rejects_the_form_of_a_founder_that_knows_no_restores() 
     site.stage(2);
     let (two, three) = (site.start(2, None).await, site.start(3, None).await);
     wait_reported(&two, "waiting for all peers").await;
-    let form = Form { cluster: format!("{:032x}", 7), restore: RestoreStatus::default() };
+    let form = Form { cluster: ClusterId(7), restore: RestoreStatus::default() };
     let reply = three.inner.common.peers.call_address::<()>(&site.peers[&2], FORM, &form, TIMEOUT).await;
     let error = reply.expect_err("an empty cluster").to_string();
     assert!(error.contains("node 2 expects a restore"), "{error}");

@@ -146,7 +146,7 @@ pub(super) fn replication(facts: &InfoSource<'_>, text: &mut String) {
 pub(super) fn quorate(facts: &InfoSource<'_>, text: &mut String) {
     let node = &facts.node;
     let role = node.role.map_or_else(|| "unknown".to_owned(), |role| format!("{role:?}").to_lowercase());
-    line(text, "quorate_cluster", &node.cluster);
+    line(text, "quorate_cluster", node.cluster_text());
     line(text, "quorate_node", node.node);
     line(text, "quorate_role", role);
     line(text, "quorate_leader", node.leader.map_or_else(String::new, |leader| leader.to_string()));

@@ -472,7 +472,7 @@ fn findings_about_the_archive() {
             (
                 |f| {
                     archive(f, 1).rolled_back =
-                        vec![ArchiveBranch { cluster: "a".into(), last: Default::default() }];
+                        vec![ArchiveBranch { cluster: Default::default(), last: Default::default() }];
                     archive(f, 1).restore_problem = Some("several".into());
                 },
                 "critical archive-ahead",

@@ -7,11 +7,12 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use quorate_archive::{Archive, ClusterId, Plan, Target, Timeline};
+use quorate_archive::{Archive, Plan, Target, Timeline};
 use quorate_engine::Value;
 use quorate_recovery::RestoreSource;
 use quorate_recovery::replay::{Entry, LogId, Replay};
 use quorate_server::ArchiveStatus;
+use quorate_settings::ClusterId;
 use quorate_storage::disk::sim::SimDisk;
 
 use super::Site;
@@ -92,7 +93,7 @@ pub(super) fn restore_source(site: &Site) -> RestoreSource {
             };
             let (state, scratch) = (replay(&archive, timeline, &plan, |_| Ok(())).await?, SimDisk::new(0));
             let (file, _) = state.save_on(Arc::new(scratch.clone()))?;
-            Ok(scratch.content(&file).map(|backup| (backup, u128::from(plan.cluster))))
+            Ok(scratch.content(&file).map(|backup| (backup, plan.cluster)))
         })?;
         let Some((backup, parent)) = latest else { return Ok(None) };
         Ok(Some(stage.stage_copy(&mut backup.as_slice(), Some(parent))?))
@@ -159,7 +160,7 @@ impl Run {
             }
         };
         let checked = read(store, async |archive: Archive| {
-            let timeline = archive.timeline(cluster.into()).await?;
+            let timeline = archive.timeline(cluster).await?;
             // Retention may be deleting the oldest files, of which the status learns afterwards.
             let oldest = timeline.ranges().first().map_or(u64::MAX, |range| range.first.index);
             let is_expired = |time_ms: i64| time_ms + super::RETENTION_MS <= now_ms;
@@ -181,18 +182,18 @@ impl Run {
             Ok(())
         });
         checked.map_err(|error| format!("the archive does not hold what its status says: {error}"))?;
-        Ok(cluster.into())
+        Ok(cluster)
     }
 
     /// Returns the id of the cluster's files, and the time and the archive's status on the leader.
-    fn leader_archive_status(&self) -> Option<(u128, i64, ArchiveStatus)> {
+    fn leader_archive_status(&self) -> Option<(ClusterId, i64, ArchiveStatus)> {
         self.hosts.values().find_map(|host| {
             let services = host.services.lock().clone()?;
             let node = services.node();
             node.leadership()?.borrow().leader_is_me.then_some(())?;
             let status = services.archive_status()?;
-            let id: ClusterId = status.cluster.as_ref()?.parse().ok()?;
-            Some((id.into(), node.cluster_time_ms(), status))
+            let id = status.cluster?;
+            Some((id, node.cluster_time_ms(), status))
         })
     }
 }

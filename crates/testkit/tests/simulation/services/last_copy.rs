@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_archive::ClusterId;
 use quorate_recovery::Recovery;
 
 use super::RETENTION_MS;
@@ -86,7 +85,7 @@ impl Run {
     pub(super) fn recover_from_one_disk(&mut self) -> Result<(), String> {
         let seeds = self.site().seeds.clone();
         self.check_archive()?;
-        let parent = self.nodes().find_map(|(_, node)| Some(ClusterId::from(node.retained().ok()?.cluster)));
+        let parent = self.nodes().find_map(|(_, node)| Some(node.retained().ok()?.cluster));
         if seeds.below(2) == 0 {
             *self.site().store.health.lock() = Health::Down;
         }

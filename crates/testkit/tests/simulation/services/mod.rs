@@ -23,6 +23,7 @@ use quorate_archive::Archive;
 use quorate_engine::NodeConfig;
 use quorate_server::ServeOptions;
 use quorate_server::services::{Environment, FileSystem, Files, Services};
+use quorate_settings::ClusterId;
 use quorate_storage::Identity;
 
 pub(crate) use self::store::SimStore;
@@ -62,7 +63,7 @@ pub(crate) struct Site {
     /// The configuration files of each host.
     files: BTreeMap<u32, Arc<SimFiles>>,
     /// The cluster that the operator names if a restore asks which one is meant.
-    production: Arc<Mutex<Option<u128>>>,
+    production: Arc<Mutex<Option<ClusterId>>>,
     /// A backup from `quorate recover`, which a restore takes instead of the archive.
     recovered: Arc<Mutex<Option<Vec<u8>>>>,
     /// The disk of node 1 when it was the only member.

@@ -11,6 +11,7 @@ use quorate_engine::session::Backend as _;
 use quorate_engine::take_over::TakeOverState;
 use quorate_engine::{Node, Phase};
 use quorate_recovery::Lineage;
+use quorate_settings::ClusterId;
 
 use super::hosts::{Host, Write};
 use crate::history::SharedRecord;
@@ -21,14 +22,14 @@ const DIGEST_STRIDE: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct Checks {
-    lineages: BTreeMap<u128, Option<Lineage>>,
-    digests: BTreeMap<(u128, u64), u64>,
+    lineages: BTreeMap<ClusterId, Option<Lineage>>,
+    digests: BTreeMap<(ClusterId, u64), u64>,
     /// The last state and applied index of each node.
     seen: BTreeMap<u32, (TakeOverState, u64)>,
     /// When each node was first seen to be fenced, by its number and its cluster.
-    fenced: BTreeMap<(u32, u128), Duration>,
+    fenced: BTreeMap<(u32, ClusterId), Duration>,
     /// When each successor was first seen to be committed.
-    pub(super) committed: BTreeMap<String, Duration>,
+    pub(super) committed: BTreeMap<ClusterId, Duration>,
     checked_writes: usize,
 }
 
@@ -54,7 +55,9 @@ impl Checks {
             }
             match (status.state, status.successor) {
                 (TakeOverState::Fenced, _) if status.state != state_before => {
-                    self.fenced.entry((*number, host.cluster().unwrap_or(0))).or_insert(sim::now());
+                    self.fenced
+                        .entry((*number, host.cluster().unwrap_or(ClusterId::NONE)))
+                        .or_insert(sim::now());
                 }
                 (TakeOverState::Forming | TakeOverState::Done, Some(successor)) => {
                     self.committed.entry(successor).or_insert(sim::now());
@@ -74,12 +77,12 @@ impl Checks {
         Ok(())
     }
 
-    fn check_history(&mut self, number: u32, cluster: u128, node: &Node) -> Result<(), String> {
+    fn check_history(&mut self, number: u32, cluster: ClusterId, node: &Node) -> Result<(), String> {
         let Some((index, digest)) = node.digest() else { return Ok(()) };
         let has_lineage = *self.lineages.entry(cluster).or_insert(node.lineage()) == node.lineage();
         if !has_lineage || *self.digests.entry((cluster, index)).or_insert(digest) != digest {
             return Err(format!(
-                "cluster {cluster:032x} has two histories: node {number} differs at entry {index}"
+                "cluster {cluster} has two histories: node {number} differs at entry {index}"
             ));
         }
         Ok(())

@@ -11,6 +11,7 @@ use quorate_engine::session::Backend as _;
 use quorate_engine::{Membership, Node};
 use quorate_server::ServeOptions;
 use quorate_server::services::{Environment, FileSystem, Files, Services};
+use quorate_settings::ClusterId;
 use quorate_storage::Identity;
 use quorate_storage::disk::sim::SimDisk;
 
@@ -25,7 +26,7 @@ use crate::world::{self, PEER_PORT, Quotas, Seeds, SimNet, SkewedClock, between}
 pub(super) struct Write {
     pub(super) key: String,
     pub(super) node: u32,
-    pub(super) cluster: u128,
+    pub(super) cluster: ClusterId,
     pub(super) sent: Duration,
     /// The time of the node's state when the reply arrived, which is not before the write's own.
     pub(super) time_ms: i64,
@@ -49,7 +50,7 @@ impl Drop for Outstanding<'_> {
 }
 
 /// A file, and the cluster that wrote it.
-type Backup = (Vec<u8>, u128);
+type Backup = (Vec<u8>, ClusterId);
 
 pub(super) struct Host {
     number: u32,
@@ -152,7 +153,7 @@ impl Host {
     }
 
     /// Returns the cluster of the data directory.
-    pub(super) fn cluster(&self) -> Option<u128> {
+    pub(super) fn cluster(&self) -> Option<ClusterId> {
         Identity::load(&self.disk).ok()??.cluster_id
     }
 
@@ -201,7 +202,7 @@ async fn keep_writing(
         outstanding.key.take_if(|_| !is_acknowledged);
         drop(outstanding);
         if is_acknowledged {
-            let cluster = u128::from_str_radix(&node.facts().cluster, 16).expect("it has a cluster");
+            let cluster = node.facts().cluster;
             let time_ms = node.with_state(|state| state.clock.0);
             writes.lock().push(Write { key, node: number, cluster, sent, time_ms });
         }

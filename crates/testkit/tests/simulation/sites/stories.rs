@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_archive::Archive;
 use quorate_engine::admin::Call;
 use quorate_engine::take_over::{TakeOverPlan, TakeOverRequest, TakeOverState};
+use quorate_settings::ClusterId;
 use quorate_storage::DataDir;
 
 use super::checks::keys_of;
@@ -42,7 +43,7 @@ pub(super) enum Story {
 
 /// The state of the cluster after a disaster.
 struct Disaster {
-    parent: u128,
+    parent: ClusterId,
     lost: Vec<u32>,
     survivors: Vec<u32>,
 }
@@ -307,7 +308,7 @@ impl SiteRun {
             self.pass(RETURN_TIMEOUT)?;
             self.power_on(&[absent]);
         }
-        let successor = plan.successor.clone().unwrap_or_default();
+        let successor = plan.successor.unwrap_or_default();
         self.until("the take-over ends", |run| {
             let is_running = |number: &u32| run.node(*number).is_some_and(|node| node.readiness().is_ok());
             run.checks.committed.contains_key(&successor) || survivors.iter().all(is_running)
@@ -342,7 +343,12 @@ impl SiteRun {
     }
 
     /// Checks that a node has the writes that a cluster acknowledged before a time, and at least a moment ago.
-    pub(super) fn expect_writes(&self, number: u32, cluster: u128, before_ms: i64) -> Result<(), String> {
+    pub(super) fn expect_writes(
+        &self,
+        number: u32,
+        cluster: ClusterId,
+        before_ms: i64,
+    ) -> Result<(), String> {
         let keys = keys_of(&self.node(number).ok_or("the node is down")?);
         let writes = self.writes.lock();
         let is_due =
@@ -448,7 +454,7 @@ impl SiteRun {
                 return Err(format!("node {number} is not in the successor, or has not kept its old data"));
             }
         }
-        self.expect_writes(1, successor.unwrap_or(0), i64::MAX)
+        self.expect_writes(1, successor.unwrap_or(ClusterId::NONE), i64::MAX)
     }
 
     /// Restores the standby's snapshot as a cluster of its own. Both clusters must serve, and say so.

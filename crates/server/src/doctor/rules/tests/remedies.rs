@@ -46,10 +46,12 @@ fn a_survivor_without_its_files_is_not_stopped() {
 #[test]
 fn the_remedy_for_rollbacks_names_every_branch() {
     let mut facts = cluster(3);
-    let branch = |id: &str| ArchiveBranch { cluster: id.into(), last: Default::default() };
-    archive(&mut facts, 1).rolled_back = vec![branch("36a0"), branch("36a1")];
+    let [first, second] = [1, 2].map(quorate_settings::ClusterId);
+    let branch = |cluster| ArchiveBranch { cluster, last: Default::default() };
+    archive(&mut facts, 1).rolled_back = vec![branch(first), branch(second)];
     let remedy = remedy(&facts, "archive-ahead");
-    assert!(remedy.contains("--cluster 36a1`") && remedy.contains("Decide on 36a0 first"), "{remedy}");
+    assert!(remedy.contains(&format!("--cluster {second}`")), "{remedy}");
+    assert!(remedy.contains(&format!("Decide on {first} first")), "{remedy}");
 }
 
 #[test]

@@ -29,7 +29,8 @@ fn a_standby_is_reported_only_when_its_copy_is_old() {
 fn a_rival_is_critical_once_however_many_nodes_meet_it() {
     let meet: Change = |facts| {
         for id in 2..=3 {
-            node(facts, id).rivals = vec![Rival { cluster: "36a0".into(), peer: "9:1".into() }];
+            node(facts, id).rivals =
+                vec![Rival { cluster: quorate_settings::ClusterId(7), peer: "9:1".into() }];
         }
     };
     check(3, &[(meet, "critical rival-cluster")]);
