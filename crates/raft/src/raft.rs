@@ -162,7 +162,7 @@ impl Raft {
         let (ticker, stop) = (transport.ticker(), || stopped.clone());
         let until_stopped = |work: BoxFuture<'static, ()>| stop().run_until_cancelled_owned(work).map(drop);
         tasks.spawn(
-            "succession",
+            "fast election",
             until_stopped(fast_election::watch(raft.clone(), transport.clone()).boxed()),
         );
         let (leadership_sender, leadership) = watch::channel(Leadership::default());

@@ -7,11 +7,11 @@
 //! stopped.
 
 mod growth;
+mod next_leader;
 mod reconciler;
 mod sites;
 mod snapshots;
 mod status;
-mod successor;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -326,7 +326,8 @@ impl Cluster {
         if !leaving.contains(&self.me) {
             return Ok(());
         }
-        let successor = self.pick_successor(&self.raft.members(), &self.leader_view().await, leaving).await?;
+        let successor =
+            self.pick_next_leader(&self.raft.members(), &self.leader_view().await, leaving).await?;
         self.transfer_to(successor).await?;
         // The new leader makes the change.
         Err(reject(RefusalKind::Busy, "leadership has been transferred first; repeat the request"))
@@ -391,7 +392,7 @@ impl Cluster {
                 ));
             }
             Some(to) => to,
-            None => self.pick_successor(members, view, &[self.me]).await?,
+            None => self.pick_next_leader(members, view, &[self.me]).await?,
         };
         // A target that lags, or is dead, would cost a whole election.
         if view.lag.get(&successor).is_none_or(|lag| *lag > rules::LAG_ENTRIES_MAX) {
@@ -450,7 +451,7 @@ impl Cluster {
         let mut left = Vec::new();
         loop {
             let view = self.leader_view().await;
-            let successor = self.pick_successor(members, &view, &[&[self.me], &left[..]].concat()).await?;
+            let successor = self.pick_next_leader(members, &view, &[&[self.me], &left[..]].concat()).await?;
             tokio::select! {
                 biased;
                 moved = self.transfer(members, &view, Some(successor)) => return moved.map(drop),

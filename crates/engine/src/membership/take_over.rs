@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Nodes exchange one symmetric message, their `Standing`, and `Record::learn` derives the next state from it. No
-//! node coordinates, so any survivor can crash at any step. `parts::succession` does the I/O.
+//! node coordinates, so any survivor can crash at any step. `parts::take_over` does the I/O.
 //!
 //! Invariants:
 //! - A survivor reports its copy only after it has fsynced that report, and never changes it. So all survivors choose
@@ -37,7 +37,7 @@ use serde::{Deserialize, Serialize};
 pub use self::api::*;
 pub(crate) use self::copies::{Choice, LogEnd};
 pub(crate) use self::planning::{Reply, Survey};
-pub(crate) use self::record::{Hold, Record};
+pub(crate) use self::record::{Record, Step};
 use crate::membership::admin::Addresses;
 use crate::membership::lineage::Lineage;
 use crate::membership::{rules, sites};

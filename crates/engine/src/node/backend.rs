@@ -240,7 +240,7 @@ impl Backend for Node {
                 biased;
                 // After the timeout, the caller finds that the node is still starting.
                 _ = tokio::time::timeout(remaining, self.inner.lifecycle.wait_for_start()) => {}
-                () = self.inner.succession.until_fenced() => {}
+                () = self.inner.take_over.until_fenced() => {}
             }
             // The periodic check misses the end of the start, which is long enough for a client to give up.
             self.inner.common.context.clients.stalls.record(began);
@@ -256,7 +256,7 @@ impl Backend for Node {
     fn admission(&self) -> Admission {
         match self.inner.lifecycle.stage() {
             // Its clients must move to another node, and not wait for this one.
-            Stage::Recovering if self.inner.succession.is_fenced() => return Admission::Removed,
+            Stage::Recovering if self.inner.take_over.is_fenced() => return Admission::Removed,
             Stage::Recovering | Stage::Blank | Stage::Rejoining | Stage::CatchingUp | Stage::Configuring => {
                 return Admission::Loading;
             }

@@ -7,7 +7,7 @@ use quorate_raft::{Raft, Transport};
 use crate::cluster::Cluster;
 use crate::parts::{
     Clients, ClusterCell, Common, Lifecycle, LogAccess, Member, Memory, NodeConfig, Replication,
-    ReplicationCell, Status, Storage, Succession, Supervisor, Tasks, Telemetry,
+    ReplicationCell, Status, Storage, Supervisor, TakeOver, Tasks, Telemetry,
 };
 use crate::replication::cluster_clock::ClusterClock;
 use crate::replication::leader::Leader;
@@ -24,7 +24,7 @@ pub(crate) struct Inner {
     pub(super) telemetry: Arc<Telemetry>,
     pub(super) clients: Arc<Clients>,
     pub(super) supervisor: Arc<Supervisor>,
-    pub(super) succession: Arc<Succession>,
+    pub(super) take_over: Arc<TakeOver>,
     pub(super) member: Arc<Member>,
     pub(super) log_access: Arc<LogAccess>,
     pub(crate) tasks: Tasks,
@@ -52,8 +52,8 @@ impl Inner {
             &cluster,
             &telemetry,
         ));
-        let succession =
-            Arc::new(Succession::new(&common, &tasks, &lifecycle, &storage, &replication, &supervisor));
+        let take_over =
+            Arc::new(TakeOver::new(&common, &tasks, &lifecycle, &storage, &replication, &supervisor));
         let member = Arc::new(Member::new(
             &common,
             &tasks,
@@ -64,7 +64,7 @@ impl Inner {
             &cluster,
             &telemetry,
             &supervisor,
-            &succession,
+            &take_over,
         ));
         let log_access =
             Arc::new(LogAccess::new(&common, &tasks, &lifecycle, &storage, &replication, &cluster));
@@ -79,7 +79,7 @@ impl Inner {
             telemetry,
             clients,
             supervisor,
-            succession,
+            take_over,
             member,
             log_access,
             tasks,

@@ -108,7 +108,7 @@ impl Service {
                 let (cluster, request) = (cluster?, read(&body)?);
                 json(&cluster.change_all_voters(&request).await)
             }
-            STANDING => json(&node.succession.respond(&read(&body)?).ok_or(STARTING)?),
+            STANDING => json(&node.take_over.respond(&read(&body)?).ok_or(STARTING)?),
             REPORT => json(&member.peer_report()),
             SECTION => telemetry.serve_report(from, &body).await?,
             LOG_QUERY => log_access.serve(from, &body).await,

@@ -50,8 +50,8 @@ impl Node {
     /// # Errors
     /// The take-over is impossible or unsafe. Nothing has changed.
     pub async fn take_over(&self, request: TakeOverRequest) -> Result<TakeOverPlan, Refusal> {
-        let succession = self.inner.succession.clone();
-        self.inner.tasks.run(async move { succession.take_over(request).await }).await
+        let take_over = self.inner.take_over.clone();
+        self.inner.tasks.run(async move { take_over.start(request).await }).await
     }
 
     /// Aborts the take-over for which this node is frozen.
@@ -59,17 +59,17 @@ impl Node {
     /// # Errors
     /// It is already committed.
     pub fn abort_take_over(&self) -> Result<Done, Refusal> {
-        self.inner.succession.abort()
+        self.inner.take_over.abort()
     }
 
     /// Returns this node's part in take-overs.
     pub fn take_over_status(&self) -> TakeOverStatus {
-        self.inner.succession.status()
+        self.inner.take_over.status()
     }
 
     /// Returns the clusters from which this node's cluster has taken over.
     pub fn replaced_clusters(&self) -> Vec<ClusterId> {
-        self.inner.succession.replaced_clusters()
+        self.inner.take_over.replaced_clusters()
     }
 
     /// Returns the writes of a fenced node that never reached the successor.
@@ -77,7 +77,7 @@ impl Node {
     /// # Errors
     /// The node is not fenced, or has not finished reading its log.
     pub fn stranded_writes(&self) -> Result<StrandedWrites, Refusal> {
-        self.inner.succession.stranded_writes()
+        self.inner.take_over.stranded_writes()
     }
 
     /// Makes a fenced node quarantine its data, and join the successor as a learner.
@@ -85,12 +85,12 @@ impl Node {
     /// # Errors
     /// The node is not fenced, or the successor does not serve.
     pub async fn rejoin(&self) -> Result<Done, Refusal> {
-        let succession = self.inner.succession.clone();
-        self.inner.tasks.run(async move { succession.rejoin().await }).await
+        let take_over = self.inner.take_over.clone();
+        self.inner.tasks.run(async move { take_over.rejoin().await }).await
     }
 
     /// Resolves when a take-over or a fence has stopped the node. It continues once it is stopped and started again.
     pub async fn until_suspended(&self) {
-        self.inner.succession.until_restart().await;
+        self.inner.take_over.until_restart().await;
     }
 }

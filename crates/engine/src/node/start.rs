@@ -42,8 +42,8 @@ impl Inner {
         let service =
             Service { node: Arc::downgrade(&inner), formed: form, has_reported_clone: Arc::default() };
         transport.set_service(Arc::new(service));
-        let Inner { common, lifecycle, storage, memory, succession, .. } = &*inner;
-        let bootstrap = Bootstrap::new(common, lifecycle, storage, memory, succession, formed);
+        let Inner { common, lifecycle, storage, memory, take_over, .. } = &*inner;
+        let bootstrap = Bootstrap::new(common, lifecycle, storage, memory, take_over, formed);
         inner.tasks.on_own_clock(|| inner.start_tasks(inner.clone().run_startup(bootstrap)));
         Ok(inner)
     }
@@ -74,7 +74,7 @@ impl Inner {
 
     async fn start_serving(&self, bootstrap: &mut Bootstrap) -> Result<(), Error> {
         let Inner {
-            common, tasks, lifecycle, memory, status, telemetry, supervisor, member, succession, ..
+            common, tasks, lifecycle, memory, status, telemetry, supervisor, member, take_over, ..
         } = self;
         let config = &common.config;
         bootstrap.check_peer_versions(tasks.blocking()).await?;
@@ -90,10 +90,10 @@ impl Inner {
             awaited: config.is_embedded.then(|| tasks.tracker()),
             node: status.clone(),
         };
-        bootstrap.pass_holds(&restore).await?;
+        bootstrap.finish_take_over(&restore).await?;
         // If a successor replies, the node stops before it serves.
         let (met, opened) =
-            tokio::join!(biased; succession.meet_configured(), bootstrap.open_data_dir(&disk, &restore));
+            tokio::join!(biased; take_over.meet_configured(), bootstrap.open_data_dir(&disk, &restore));
         let (directory, remembered) = opened?;
         restore.finish(&directory).await?;
         let applier = self.new_applier(&directory)?;
@@ -101,7 +101,7 @@ impl Inner {
         let replication = self.start_raft(applier, directory, remembered, disk).await?;
         bootstrap.form_or_wait(replication.raft()).await?;
         let catch_up = CatchUp::new(common, &batcher, tasks, lifecycle, &replication, memory, supervisor);
-        tokio::join!(biased; succession.meet_members(&met), catch_up.run());
+        tokio::join!(biased; take_over.meet_members(&met), catch_up.run());
         let declared = DeclaredTarget::new(common, &batcher, lifecycle, &replication, telemetry);
         declared.follow(config.declared.clone(), tasks).await;
         Ok(())

@@ -3,7 +3,7 @@
 //! Nothing is sent under an identity until that identity is durable. A log that was rolled back is quarantined, and its
 //! node rejoins as a new member instead of voting. See also [`crate::cluster::formation`].
 
-mod holds;
+mod take_over;
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use quorate_settings::ClusterId;
 use quorate_storage::{DataDir, DataDirOptions, DirLock, Disk, Identity, LogOptions, RealDisk, WhenFull};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Common, Error, Lifecycle, Memory, NodeConfig, Stage, Storage, Succession, Transition};
+use super::{Common, Error, Lifecycle, Memory, NodeConfig, Stage, Storage, TakeOver, Transition};
 use crate::cluster::directory_check::{self, CheckResult};
 use crate::cluster::formation::{self, AssignedIdentity, FormRequest, Membership, Newcomer};
 use crate::cluster::older_cluster;
@@ -76,7 +76,7 @@ pub(crate) struct Bootstrap {
     lifecycle: Arc<Lifecycle>,
     storage: Arc<Storage>,
     memory: Arc<Memory>,
-    succession: Arc<Succession>,
+    take_over: Arc<TakeOver>,
 }
 
 impl Bootstrap {
@@ -85,7 +85,7 @@ impl Bootstrap {
         lifecycle: &Arc<Lifecycle>,
         storage: &Arc<Storage>,
         memory: &Arc<Memory>,
-        succession: &Arc<Succession>,
+        take_over: &Arc<TakeOver>,
         formed: mpsc::Receiver<FormRequest>,
     ) -> Bootstrap {
         Bootstrap {
@@ -96,7 +96,7 @@ impl Bootstrap {
             lifecycle: lifecycle.clone(),
             storage: storage.clone(),
             memory: memory.clone(),
-            succession: succession.clone(),
+            take_over: take_over.clone(),
         }
     }
 
@@ -135,7 +135,7 @@ impl Bootstrap {
     }
 
     /// Opens the data directory, first forming or joining a cluster if it has no identity. Also returns the last entry
-    /// that peers remember this node to have had. It follows [`Self::pass_holds`].
+    /// that peers remember this node to have had. It follows [`Self::finish_take_over`].
     pub(crate) async fn open_data_dir(
         &mut self,
         disk: &Arc<dyn Disk>,

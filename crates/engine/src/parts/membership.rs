@@ -14,7 +14,7 @@ use quorate_raft::NodeId;
 
 use super::{
     ClusterCell, Common, Lifecycle, NodeConfig, Replication, ReplicationCell, Stage, Status, Storage,
-    Succession, Supervisor, Tasks, Telemetry,
+    Supervisor, TakeOver, Tasks, Telemetry,
 };
 use crate::apply::divergence::Divergence;
 use crate::apply::shared::{SharedState, Standing};
@@ -41,7 +41,7 @@ pub(crate) struct Member {
     cluster: ClusterCell,
     telemetry: Arc<Telemetry>,
     supervisor: Arc<Supervisor>,
-    succession: Arc<Succession>,
+    take_over: Arc<TakeOver>,
 }
 
 impl Member {
@@ -56,7 +56,7 @@ impl Member {
         cluster: &ClusterCell,
         telemetry: &Arc<Telemetry>,
         supervisor: &Arc<Supervisor>,
-        succession: &Arc<Succession>,
+        take_over: &Arc<TakeOver>,
     ) -> Member {
         Member {
             config: common.config.clone(),
@@ -72,7 +72,7 @@ impl Member {
             cluster: cluster.clone(),
             telemetry: telemetry.clone(),
             supervisor: supervisor.clone(),
-            succession: succession.clone(),
+            take_over: take_over.clone(),
         }
     }
 

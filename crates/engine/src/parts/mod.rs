@@ -14,10 +14,10 @@
 //! | [`Telemetry`] | metrics, events, and reports of all members | lifecycle, storage, replication, status |
 //! | [`Clients`] | what the cluster must know of this node's clients | lifecycle, replication, telemetry |
 //! | [`Supervisor`] | every way in which the node ends | lifecycle, storage, replication, cluster, telemetry |
-//! | [`Succession`] | take-overs and fences | lifecycle, storage, replication, supervisor |
-//! | [`Member`] | discovery, pings and removal | lifecycle, storage, replication, status, cluster, telemetry, supervisor, succession |
+//! | [`TakeOver`] | take-overs and fences | lifecycle, storage, replication, supervisor |
+//! | [`Member`] | discovery, pings and removal | lifecycle, storage, replication, status, cluster, telemetry, supervisor, take_over |
 //! | [`LogAccess`] | the log and snapshots, for backups, the archive and undo | lifecycle, storage, replication, cluster |
-//! | [`Bootstrap`] | during the start: the identity and the first membership | lifecycle, storage, memory, succession |
+//! | [`Bootstrap`] | during the start: the identity and the first membership | lifecycle, storage, memory, take_over |
 //! | [`CatchUp`] | during the start: the first read index | lifecycle, replication, memory, supervisor |
 //! | [`DeclaredTarget`] | applying the declared files | lifecycle, replication, telemetry |
 //!
@@ -38,8 +38,8 @@ mod memory;
 mod replication;
 mod status;
 mod storage;
-mod succession;
 mod supervisor;
+mod take_over;
 mod tasks;
 mod telemetry;
 
@@ -61,9 +61,9 @@ pub(crate) use self::memory::Memory;
 pub(crate) use self::replication::Replication;
 pub(crate) use self::status::Status;
 pub(crate) use self::storage::Storage;
-pub(crate) use self::succession::Succession;
-pub use self::succession::{ArchiveEnd, ArchivePart, ArchivedHistory};
 pub(crate) use self::supervisor::Supervisor;
+pub(crate) use self::take_over::TakeOver;
+pub use self::take_over::{ArchiveEnd, ArchivePart, ArchivedHistory};
 pub(crate) use self::tasks::Tasks;
 pub(crate) use self::telemetry::Telemetry;
 use crate::cluster::Cluster;

@@ -53,7 +53,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(1);
 
 /// A new leader's inputs for taking over cluster time, once it has applied every entry of earlier terms.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Takeover {
+pub(crate) struct TermStart {
     /// The newest applied timestamp.
     pub(crate) applied: Millis,
     /// The previous leader.
@@ -320,10 +320,10 @@ impl ClusterClock {
 
     /// Starts publishing time, as a new leader that has applied every entry of earlier terms. `query` fetches a peer's
     /// [report](ClusterClock::report_to), with a timeout.
-    pub(crate) async fn take_over<A: Future<Output = Option<ClockReport>>>(
+    pub(crate) async fn begin_term<A: Future<Output = Option<ClockReport>>>(
         &self,
         leader: LeaderId,
-        takeover: Takeover,
+        start: TermStart,
         members: watch::Receiver<Arc<Members>>,
         query: impl Fn(NodeId) -> A,
     ) {
@@ -333,7 +333,7 @@ impl ClusterClock {
         // timestamps arrive late, and a quick series of leaders would lose that delay each time, so a live predecessor
         // is queried too.
         let is_sure = self.is_warmed_up();
-        let knows_better = |node: NodeId| takeover.is_transfer && node.0 == takeover.last.node;
+        let knows_better = |node: NodeId| start.is_transfer && node.0 == start.last.node;
         let requested = others.filter(|node| !is_sure || knows_better(*node)).map(|node| {
             let reply = query(node);
             async move { (node.0, reply.await) }
@@ -343,11 +343,11 @@ impl ClusterClock {
         let mut missing = rules::others_in_quorum(&members.borrow());
         // A lagging voter may still follow an earlier leader that was ahead. So its time counts only if a live
         // predecessor cannot report its own.
-        let mut awaits_predecessor = takeover.is_transfer;
+        let mut awaits_predecessor = start.is_transfer;
         let mut deferred = None;
         while let Some((node, report)) = replies.next().await {
             if let Some(report) = report {
-                let is_predecessor = takeover.last == LeaderId { term: report.led, node };
+                let is_predecessor = start.last == LeaderId { term: report.led, node };
                 missing = missing.saturating_sub(1);
                 if !awaits_predecessor {
                     self.observe(report.time);
@@ -358,7 +358,7 @@ impl ClusterClock {
                     deferred = deferred.max(Some(report.time));
                 }
             }
-            awaits_predecessor &= node != takeover.last.node;
+            awaits_predecessor &= node != start.last.node;
             if missing == 0 && !awaits_predecessor {
                 break;
             }
@@ -368,9 +368,9 @@ impl ClusterClock {
         }
         if self.now().is_none() {
             let others = (rules::others_in_quorum(&members.borrow()), voters.len().saturating_sub(1));
-            self.resume(takeover.applied, others).await;
+            self.resume(start.applied, others).await;
         }
-        while !self.begin(leader, takeover.applied, &members) {
+        while !self.begin(leader, start.applied, &members) {
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }

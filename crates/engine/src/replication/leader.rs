@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::apply::shared::SharedState;
-use crate::replication::cluster_clock::{ClusterClock, Takeover};
+use crate::replication::cluster_clock::{ClusterClock, TermStart};
 use crate::replication::peers::Peers;
 use quorate_machine::log::batch::{self, Timestamp};
 
@@ -44,7 +44,7 @@ const OBSERVE_INTERVAL: Duration = Duration::from_millis(25);
 /// How often the leader proposes a state check.
 const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a new leader tries to take over cluster time before it starts again.
-const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
+const TERM_START_TIMEOUT: Duration = Duration::from_secs(5);
 const TIME_QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A sealed batch on its way into the log.
@@ -128,7 +128,7 @@ impl Leader {
                     self.time.step_down();
                     match leading {
                         Some(term) => {
-                            self.take_over(&raft, &shared, term, &stop).await;
+                            self.begin_term(&raft, &shared, term, &stop).await;
                             // The first timestamp publishes the time to all nodes.
                             times = TickSchedule::new(times.checked);
                             self.tick(&raft, &shared, term, &mut times, seeds()).await;
@@ -139,7 +139,7 @@ impl Leader {
                 () = &mut timer, if leading.is_some() => {
                     let Some(term) = leading else { continue };
                     if !self.time.is_leading() {
-                        self.take_over(&raft, &shared, term, &stop).await;
+                        self.begin_term(&raft, &shared, term, &stop).await;
                     }
                     self.tick(&raft, &shared, term, &mut times, seeds()).await;
                 }
@@ -233,14 +233,14 @@ impl Leader {
     }
 
     /// Takes over cluster time for a term. After a timeout it is retried at the next tick.
-    async fn take_over(&self, raft: &Raft, shared: &SharedState, term: u64, stop: &CancellationToken) {
+    async fn begin_term(&self, raft: &Raft, shared: &SharedState, term: u64, stop: &CancellationToken) {
         let mut leadership = raft.leadership();
         let deposed =
             async { leadership.wait_for(|now| !now.leader_is_me || now.term != term).await.is_ok() };
         tokio::select! {
             () = stop.cancelled() => {}
             _ = deposed => {}
-            begun = tokio::time::timeout(TAKEOVER_TIMEOUT, self.begin(raft, shared, term)) => {
+            begun = tokio::time::timeout(TERM_START_TIMEOUT, self.begin(raft, shared, term)) => {
                 if matches!(begun, Ok(Some(()))) {
                     tracing::info!(term, "this node is now the leader");
                 }
@@ -254,10 +254,10 @@ impl Leader {
         let leader = LeaderId { term, node: self.peers.transport().identity().node.0 };
         let last = shared.proposers().before;
         let is_transfer = raft.last_vote_of(NodeId(last.node)) == Some(leader);
-        let takeover = Takeover { applied: shared.clock(), last, is_transfer };
-        self.time.follow(shared.proposers().timestamped, takeover.applied);
+        let start = TermStart { applied: shared.clock(), last, is_transfer };
+        self.time.follow(shared.proposers().timestamped, start.applied);
         let query = |node| self.peers.time(node, term, TIME_QUERY_TIMEOUT);
-        self.time.take_over(leader, takeover, raft.members_watch(), query).await;
+        self.time.begin_term(leader, start, raft.members_watch(), query).await;
         Some(())
     }
 }

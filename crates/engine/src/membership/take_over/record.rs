@@ -28,9 +28,9 @@ pub(crate) struct Record {
     pub(crate) replaced: (ClusterId, Vec<Replaced>),
 }
 
-/// Why a node must not run Raft.
+/// The step of a take-over that a node is in. It runs no Raft meanwhile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Hold<'a> {
+pub(crate) enum Step<'a> {
     Frozen(&'a Attempt),
     Forming(&'a Plan, &'a Decision),
     Fenced(&'a Fence),
@@ -38,25 +38,25 @@ pub(crate) enum Hold<'a> {
 }
 
 impl Record {
-    /// Returns the hold of a node whose data directory belongs to `cluster`, which may be `NONE`.
-    pub(crate) fn hold(&self, cluster: ClusterId) -> Option<Hold<'_>> {
+    /// Returns the step of a node whose data directory belongs to `cluster`, which may be `NONE`.
+    pub(crate) fn step(&self, cluster: ClusterId) -> Option<Step<'_>> {
         match (&self.attempt, &self.fence) {
             (Some(Attempt { plan, decision: Some(decision), is_formed: false, .. }), _) => {
-                Some(Hold::Forming(plan, decision))
+                Some(Step::Forming(plan, decision))
             }
-            (_, Some(fence)) if self.leaving.is_some() => Some(Hold::Rejoining(fence)),
+            (_, Some(fence)) if self.leaving.is_some() => Some(Step::Rejoining(fence)),
             (Some(attempt @ Attempt { decision: None, .. }), _) if attempt.plan.parent == cluster => {
-                Some(Hold::Frozen(attempt))
+                Some(Step::Frozen(attempt))
             }
-            (_, Some(fence)) if fence.of(cluster).is_some() => Some(Hold::Fenced(fence)),
+            (_, Some(fence)) if fence.of(cluster).is_some() => Some(Step::Fenced(fence)),
             _ => None,
         }
     }
 
     /// Returns the node's standing, apart from what it knows at run time.
     pub(crate) fn standing(&self, stored: ClusterId) -> Standing {
-        let cluster = match self.hold(stored) {
-            Some(Hold::Forming(plan, _)) => plan.successor,
+        let cluster = match self.step(stored) {
+            Some(Step::Forming(plan, _)) => plan.successor,
             _ => self.leaving.unwrap_or(stored),
         };
         Standing {
@@ -77,15 +77,15 @@ impl Record {
         if theirs.cluster == own.cluster && own.replaced.is_empty() && !theirs.replaced.is_empty() {
             self.replaced = (own.cluster, theirs.replaced.clone());
         }
-        match self.hold(own.cluster) {
-            Some(Hold::Frozen(attempt)) => {
+        match self.step(own.cluster) {
+            Some(Step::Frozen(attempt)) => {
                 let plan = attempt.plan.clone();
                 if self.follow(&plan, theirs) {
                     return;
                 }
             }
-            Some(Hold::Fenced(_)) | None => self.consider(own, theirs),
-            Some(Hold::Forming(..) | Hold::Rejoining(_)) => {}
+            Some(Step::Fenced(_)) | None => self.consider(own, theirs),
+            Some(Step::Forming(..) | Step::Rejoining(_)) => {}
         }
         self.learn_of_successor(own, theirs);
     }
@@ -118,7 +118,7 @@ impl Record {
     /// Returns false unless the other node is that plan's founder.
     pub(crate) fn resume(&mut self, own: &Standing, theirs: &Standing) -> bool {
         let Some(Attempt { plan, decision: Some(decision), .. }) = &theirs.attempt else { return false };
-        let is_needed = matches!(self.hold(own.cluster), Some(Hold::Fenced(fence)) if fence.successor == plan.successor)
+        let is_needed = matches!(self.step(own.cluster), Some(Step::Fenced(fence)) if fence.successor == plan.successor)
             && (theirs.cluster, theirs.number, &theirs.fence) == (plan.successor, decision.founder, &None)
             && plan.parent == own.cluster
             && plan.survivors.contains_key(&own.number);
@@ -212,7 +212,7 @@ impl Record {
             let Some(fence) = told.filter(|_| !Mutation::FenceNotPassedOn.is_on()) else { return };
             fence
         };
-        if let Some(Hold::Frozen(Attempt { plan, .. })) = self.hold(own.cluster) {
+        if let Some(Step::Frozen(Attempt { plan, .. })) = self.step(own.cluster) {
             // The decision will arrive from a survivor.
             if fence.successor == plan.successor
                 || plan.replaced.iter().any(|one| one.cluster == fence.successor)

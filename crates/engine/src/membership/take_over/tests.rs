@@ -134,11 +134,11 @@ fn the_voters_are_an_odd_number_with_the_founder() {
 fn an_abandoned_plan_spreads_and_never_freezes_a_node_again() {
     let (mut four, mut five) = (Node::frozen(4, plan(&[4, 5])), Node(5, Record::default()));
     five.hears(&four);
-    assert_matches!(five.1.hold(OLD), Some(Hold::Frozen(_)));
+    assert_matches!(five.1.step(OLD), Some(Step::Frozen(_)));
     five.1.abandon(&plan(&[4, 5]), "aborted".into());
     five.hears(&four);
     four.hears(&five);
-    assert_eq!((four.1.hold(OLD), five.1.hold(OLD)), (None, None));
+    assert_eq!((four.1.step(OLD), five.1.step(OLD)), (None, None));
     assert_eq!(four.1.abandoned[0].reason, "aborted");
 }
 
@@ -148,13 +148,13 @@ fn a_decision_moves_the_survivors_and_fences_all_others() {
     let (mut five, mut one, mut two) =
         (Node::frozen(5, plan(&[4, 5])), Node(1, Record::default()), Node(2, Record::default()));
     one.hears(&five);
-    assert_eq!(one.1.hold(OLD), None, "nothing is decided yet");
+    assert_eq!(one.1.step(OLD), None, "nothing is decided yet");
     one.hears(&four);
     two.hears(&one);
-    assert_matches!(two.1.hold(OLD), Some(Hold::Fenced(fence)) if fence.successor == NEW);
+    assert_matches!(two.1.step(OLD), Some(Step::Fenced(fence)) if fence.successor == NEW);
     five.hears(&two);
     five.hears(&four);
-    assert_matches!(five.1.hold(OLD), Some(Hold::Forming(..)));
+    assert_matches!(five.1.step(OLD), Some(Step::Forming(..)));
     five.1.abandon(&plan(&[4, 5]), "too late".into());
     assert_eq!(five.standing().cluster, NEW);
 }
@@ -168,7 +168,7 @@ fn a_reversal_fences_the_successor() {
     let reversal = Plan { successor: ClusterId(9), ..survey.plan().unwrap().0 };
     let mut frozen = Node(1, Record { fence: one.1.fence, ..Node::frozen(1, reversal.clone()).1 });
     frozen.hears(&four);
-    assert_matches!(frozen.1.hold(OLD), Some(Hold::Frozen(_)));
+    assert_matches!(frozen.1.step(OLD), Some(Step::Frozen(_)));
     let mut one = Node::decided(1, reversal);
     one.hears(&four);
     four.hears(&one);
@@ -230,7 +230,7 @@ fn a_survivor_that_has_aborted_too_late_can_still_form_the_successor() {
     one.hears(&four);
     assert!(!one.1.resume(&one.standing(), &four.standing()), "it was lost");
     assert!(five.1.resume(&five.standing(), &four.standing()));
-    assert_matches!(five.1.hold(OLD), Some(Hold::Forming(plan, _)) if plan.successor == NEW);
+    assert_matches!(five.1.step(OLD), Some(Step::Forming(plan, _)) if plan.successor == NEW);
 }
 
 #[test]

@@ -149,7 +149,7 @@ async fn ping(member: Arc<Member>, raft: Raft, results: Arc<PingResults>, node: 
             results.errors.lock().insert(node, error.to_string());
             if matches!(error, CallError::Rejected { .. }) {
                 former_cluster::invite(&member.peers, node, &member.config.announce.peer).await;
-                member.succession.meet(&member.peers.transport().address_of(node)).await;
+                member.take_over.meet(&member.peers.transport().address_of(node)).await;
             }
             return;
         }

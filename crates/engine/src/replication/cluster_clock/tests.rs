@@ -123,7 +123,7 @@ impl Cluster {
         let (began, last) = (Instant::now(), self.leader);
         self.leader = LeaderId { term: last.term + 1, node };
         let has_handed_over = self.up().contains(&last.node);
-        let found = Takeover { applied: self.applied, last, is_transfer: has_handed_over };
+        let found = TermStart { applied: self.applied, last, is_transfer: has_handed_over };
         let query = async |node: NodeId| {
             let host = self.of(node.0);
             if !host.is_up {
@@ -132,7 +132,7 @@ impl Cluster {
             }
             host.time.report_to(self.leader)
         };
-        self.of(node).time.take_over(self.leader, found, self.members.subscribe(), query).await;
+        self.of(node).time.begin_term(self.leader, found, self.members.subscribe(), query).await;
         self.leaderless += began.elapsed();
         if last.node != 0 && last.node != node && self.of(last.node).is_up {
             let late = self.of(last.node).time.read_index_time(last.term, self.applied);

@@ -26,7 +26,7 @@ impl Cluster {
     /// Picks the remaining voter with the highest priority, and then the least lag. A priority counts only if the voter
     /// is ready and caught up, and reaches as many voters as this node. A voter that pauses apply comes last. A node that has
     /// just stopped still counts as alive, so each is queried.
-    pub(super) async fn pick_successor(
+    pub(super) async fn pick_next_leader(
         &self,
         members: &Members,
         view: &LeaderView,

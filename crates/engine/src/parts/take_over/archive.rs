@@ -9,7 +9,7 @@ use quorate_raft::{LogId, ServiceError};
 use quorate_settings::ClusterId;
 use quorate_storage::Entry;
 
-use super::Succession;
+use super::TakeOver;
 
 /// The archive's store may have been lost with the site, and hang.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,7 +40,7 @@ pub enum ArchivePart {
     Entries(Vec<Entry>),
 }
 
-impl Succession {
+impl TakeOver {
     /// Returns the end of a cluster's archive, if this node has one, or why it cannot be read.
     pub(in crate::parts) async fn archive_end(
         &self,

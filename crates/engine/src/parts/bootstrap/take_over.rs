@@ -1,6 +1,6 @@
 //! The steps of a take-over that a node takes before Raft starts. Each is repeated after a crash.
 //!
-//! | hold | step |
+//! | step | action |
 //! |---|---|
 //! | frozen | It reports the end of its log. The founder writes the successor's first snapshot, and decides. |
 //! | forming | It quarantines its data, and takes its identity in the successor. The founder installs the snapshot. |
@@ -28,9 +28,9 @@ use crate::clients::outage::Outage;
 use crate::cluster::formation::{self, Membership, Newcomer};
 use crate::membership::rules;
 use crate::membership::take_over::{
-    Attempt, Choice, Decision, Fence, Hold, LogEnd, Plan, Reply, StrandedKey, StrandedWrites, Survivor,
+    Attempt, Choice, Decision, Fence, LogEnd, Plan, Reply, Step, StrandedKey, StrandedWrites, Survivor,
 };
-use crate::parts::succession::describe;
+use crate::parts::take_over::describe;
 use crate::parts::{ArchivePart, Error};
 use crate::services::restore::Restore;
 
@@ -46,35 +46,35 @@ fn storage(error: quorate_storage::Error) -> Error {
 }
 
 impl Bootstrap {
-    /// Works through the holds in the node's record, until it may start.
-    pub(crate) async fn pass_holds(&self, restore: &Restore) -> Result<(), Error> {
-        let (succession, disk) = (&self.succession, &restore.disk);
+    /// Works through the steps in the node's record, until it may start.
+    pub(crate) async fn finish_take_over(&self, restore: &Restore) -> Result<(), Error> {
+        let (take_over, disk) = (&self.take_over, &restore.disk);
         DataDir::finish_quarantine(disk.as_ref()).map_err(storage)?;
         loop {
-            let cluster = succession.load(disk).map_err(storage)?;
-            let record = succession.record().borrow().clone();
-            let Some(hold) = record.hold(cluster) else { break };
-            self.lifecycle.report_startup(describe(hold));
+            let cluster = take_over.load(disk).map_err(storage)?;
+            let record = take_over.record().borrow().clone();
+            let Some(step) = record.step(cluster) else { break };
+            self.lifecycle.report_startup(describe(step));
             // The task that publishes outages starts with Raft.
-            if succession.is_fenced() {
+            if take_over.is_fenced() {
                 self.context.outage.set_stage(Outage::Enforced);
             }
-            match hold {
-                Hold::Frozen(attempt) => self.wait_for_decision(attempt, restore).await?,
-                Hold::Forming(plan, decision) => self.move_to_successor(plan, decision, cluster, restore)?,
-                Hold::Fenced(fence) => self.wait_for_operator(fence, cluster, restore).await?,
-                Hold::Rejoining(_) => {
+            match step {
+                Step::Frozen(attempt) => self.wait_for_decision(attempt, restore).await?,
+                Step::Forming(plan, decision) => self.move_to_successor(plan, decision, cluster, restore)?,
+                Step::Fenced(fence) => self.wait_for_operator(fence, cluster, restore).await?,
+                Step::Rejoining(_) => {
                     self.rejoin(record.leaving.unwrap_or(ClusterId::NONE), cluster, restore).await?
                 }
             }
         }
         self.context.outage.set_stage(Outage::None);
-        if *succession.record().borrow() != Default::default() {
+        if *take_over.record().borrow() != Default::default() {
             // Another process on this directory may be using them.
             let _lock = DirLock::take(disk.as_ref()).map_err(storage)?;
             TakeOverFiles::of(disk).discard_copies().map_err(storage)?;
         }
-        succession.release();
+        take_over.release();
         Ok(())
     }
 
@@ -85,15 +85,15 @@ impl Bootstrap {
 
     /// Returns once the plan is decided or abandoned.
     async fn wait_for_decision(&self, attempt: &Attempt, restore: &Restore) -> Result<(), Error> {
-        let (succession, plan) = (&self.succession, &attempt.plan);
+        let (take_over, plan) = (&self.take_over, &attempt.plan);
         let directory = self.open_own(&restore.disk)?;
         let (copy, me) = (LocalCopy::of(&directory), rules::number_of(directory.identity.node_id));
         let end = LogEnd::from(copy.end(Some(attempt.committed.into())));
-        succession.change(|record| record.report(end)).map_err(storage)?;
+        take_over.change(|record| record.report(end)).map_err(storage)?;
 
-        let mut record = succession.record();
+        let mut record = take_over.record();
         let ended = record.wait_for(|record| {
-            !matches!(record.hold(plan.parent), Some(Hold::Frozen(own)) if own.plan.successor == plan.successor)
+            !matches!(record.step(plan.parent), Some(Step::Frozen(own)) if own.plan.successor == plan.successor)
         });
         let outcome = tokio::select! {
             biased;
@@ -101,12 +101,12 @@ impl Bootstrap {
             outcome = self.found(plan, me, &copy, restore) => Some(outcome),
         };
         match outcome {
-            Some(Ok(decision)) => succession.change(|record| record.decide(plan.successor, decision)),
-            Some(Err(why)) => succession.change(|record| record.abandon(plan, why.to_string())),
+            Some(Ok(decision)) => take_over.change(|record| record.decide(plan.successor, decision)),
+            Some(Err(why)) => take_over.change(|record| record.abandon(plan, why.to_string())),
             None => Ok(()),
         }
         .map_err(storage)?;
-        let abandoned = succession.record().borrow().abandoned.last().cloned();
+        let abandoned = take_over.record().borrow().abandoned.last().cloned();
         if let Some(abandoned) = abandoned.filter(|last| last.successor == plan.successor) {
             tracing::warn!(reason = abandoned.reason, "the take-over is aborted");
         }
@@ -148,7 +148,7 @@ impl Bootstrap {
     }
 
     fn report(&self, progress: &str) {
-        self.lifecycle.report_startup(format!("{}: {progress}", describe(Hold::Frozen(&Attempt::default()))));
+        self.lifecycle.report_startup(format!("{}: {progress}", describe(Step::Frozen(&Attempt::default()))));
     }
 
     /// Waits until all survivors are frozen, and returns the ends of their logs.
@@ -156,8 +156,8 @@ impl Bootstrap {
         let others = || plan.survivors.iter().filter(|(number, _)| **number != me);
         loop {
             let addresses = Vec::from_iter(others().map(|(_, host)| host.addresses.peer.clone()));
-            let replies = self.succession.meet(&addresses).await;
-            let own = Reply::Standing(Box::new(self.succession.standing()));
+            let replies = self.take_over.meet(&addresses).await;
+            let own = Reply::Standing(Box::new(self.take_over.standing()));
             let (mut ends, mut missing) = (BTreeMap::new(), Vec::new());
             for (number, reply) in others().map(|(number, _)| *number).zip(replies).chain([(me, own)]) {
                 let theirs = match reply {
@@ -191,10 +191,10 @@ impl Bootstrap {
         let addresses = Vec::from_iter(plan.lost.values().map(|host| host.addresses.peer.clone()));
         let archived = async {
             plan.archive.as_ref()?;
-            self.succession.archive_end(plan.parent).await.ok()?
+            self.take_over.archive_end(plan.parent).await.ok()?
         };
-        let (replies, archived) = tokio::join!(biased; self.succession.meet_briefly(&addresses), archived);
-        let is_reversal = self.succession.standing().fence.is_some();
+        let (replies, archived) = tokio::join!(biased; self.take_over.meet_briefly(&addresses), archived);
+        let is_reversal = self.take_over.standing().fence.is_some();
         for (number, reply) in plan.lost.keys().zip(replies) {
             match reply {
                 Reply::Standing(theirs)
@@ -293,7 +293,7 @@ impl Bootstrap {
                 let why = format!("cluster {} has taken over from this one", plan.successor);
                 DataDir::quarantine(disk.as_ref(), &why).map_err(storage)?;
             }
-            let number = self.succession.standing().number;
+            let number = self.take_over.standing().number;
             let mut directory = self.open(disk, rules::first_id(number), Some(lock))?;
             if number == decision.founder && directory.snapshots.list().is_empty() {
                 TakeOverFiles::of(disk).install_state(&directory.snapshots).map_err(storage)?;
@@ -307,9 +307,9 @@ impl Bootstrap {
             "took over from the state at {}",
             decision.lineage
         );
-        self.succession.load(disk).map_err(storage)?;
+        self.take_over.load(disk).map_err(storage)?;
         let formed = |attempt: &mut Attempt| attempt.is_formed = true;
-        self.succession.change(|record| record.attempt.iter_mut().for_each(formed)).map_err(storage)
+        self.take_over.change(|record| record.attempt.iter_mut().for_each(formed)).map_err(storage)
     }
 
     /// Returns once the fence has changed, or an operator has acted.
@@ -319,22 +319,22 @@ impl Bootstrap {
         cluster: ClusterId,
         restore: &Restore,
     ) -> Result<(), Error> {
-        let succession = &self.succession;
+        let take_over = &self.take_over;
         let directory = self.open_own(&restore.disk)?;
         let (copy, node, known) = (LocalCopy::of(&directory), directory.identity.node_id, fence.clone());
         let inspected = restore.detached(move || inspect(&copy, node, &known, cluster)).await;
         restore.node.release_memory();
         let inspected = inspected.unwrap_or_else(|error| Err(error.into()));
-        succession.set_inspection(Some(inspected.map_err(|error| error.to_string())));
-        let mut record = succession.record();
-        let _ = record.wait_for(|record| record.hold(cluster) != Some(Hold::Fenced(fence))).await;
-        succession.set_inspection(None);
+        take_over.set_inspection(Some(inspected.map_err(|error| error.to_string())));
+        let mut record = take_over.record();
+        let _ = record.wait_for(|record| record.step(cluster) != Some(Step::Fenced(fence))).await;
+        take_over.set_inspection(None);
         directory.log.close().map_err(storage)
     }
 
     /// Leaves the cluster `former`. `cluster` is that of the data directory, or `NONE`.
     async fn rejoin(&self, former: ClusterId, cluster: ClusterId, restore: &Restore) -> Result<(), Error> {
-        let (succession, disk) = (&self.succession, &restore.disk);
+        let (take_over, disk) = (&self.take_over, &restore.disk);
         if cluster == former || cluster == ClusterId::NONE {
             let lock = DirLock::take(disk.as_ref()).map_err(storage)?;
             if cluster == former {
@@ -352,15 +352,15 @@ impl Bootstrap {
             directory.set_cluster_id(joined.cluster_id).map_err(storage)?;
             directory.log.close().map_err(storage)?;
         }
-        succession.load(disk).map_err(storage)?;
-        succession.change(|record| record.leaving = None).map_err(storage)
+        take_over.load(disk).map_err(storage)?;
+        take_over.change(|record| record.leaving = None).map_err(storage)
     }
 
     /// The settings may name nodes of the old cluster that are not fenced yet.
     async fn join_successor(&self, former: ClusterId) -> Option<formation::AssignedIdentity> {
-        let own = self.succession.standing();
+        let own = self.take_over.standing();
         let fence = own.fence?;
-        let replies = fence.addresses.iter().zip(self.succession.meet(&fence.addresses).await);
+        let replies = fence.addresses.iter().zip(self.take_over.meet(&fence.addresses).await);
         let is_successor = |reply: &Reply| matches!(reply, Reply::Standing(theirs) if theirs.is_serving && theirs.replaces(former));
         let through = Vec::from_iter(
             replies.filter(|(_, reply)| is_successor(reply)).map(|(address, _)| address.clone()),
@@ -373,7 +373,7 @@ impl Bootstrap {
             requested: None,
         };
         let mut report =
-            |why| self.lifecycle.report_startup(format!("{}: {why}", describe(Hold::Rejoining(&fence))));
+            |why| self.lifecycle.report_startup(format!("{}: {why}", describe(Step::Rejoining(&fence))));
         formation::join(&self.peers, &through, Some(own.number), &newcomer, &mut report).await
     }
 }

@@ -1,7 +1,7 @@
 //! This node's part in take-overs: its durable record, and the exchange of standings with other nodes.
 //!
 //! [`crate::membership::take_over`] has the protocol. A node exchanges standings with all members at its start, and
-//! afterwards with each member's address that rejects its pings. If the record then puts a hold on it, a running node
+//! afterwards with each member's address that rejects its pings. If the record then demands a step of it, a running node
 //! stops and asks its process for a restart. [`super::Bootstrap`] does the rest, before Raft starts.
 //!
 //! Invariants: a change of the record is durable before another node sees it, except that a fence works even if it
@@ -32,7 +32,7 @@ use crate::cluster::addresses;
 use crate::cluster::formation::Membership;
 use crate::host::clock::SharedClock;
 use crate::membership::rules;
-use crate::membership::take_over::{Hold, Record, Reply, Standing, StrandedWrites, Survivor};
+use crate::membership::take_over::{Record, Reply, Standing, Step, StrandedWrites, Survivor};
 use crate::replication::peers::{Peers, STANDING, json, parse};
 
 /// How long an exchange may take: five round trips, with TLS and a secret.
@@ -44,7 +44,7 @@ const RIVAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The rivals that are remembered.
 const RIVALS_MAX: usize = 16;
 
-pub(crate) struct Succession {
+pub(crate) struct TakeOver {
     /// Set once the record has been read.
     files: OnceLock<TakeOverFiles>,
     record: watch::Sender<Record>,
@@ -54,7 +54,7 @@ pub(crate) struct Succession {
     is_saved: AtomicBool,
     /// The cluster and the node's number in the data directory, until the transport has that identity.
     stored: Mutex<(ClusterId, u32)>,
-    /// Whether the node has passed its holds, so that a new one needs a restart.
+    /// Whether the node has finished its steps, so that a new one needs a restart.
     is_released: AtomicBool,
     needs_restart: watch::Sender<bool>,
     /// What a fenced node has found in its data directory.
@@ -72,7 +72,7 @@ pub(crate) struct Succession {
     supervisor: Arc<Supervisor>,
 }
 
-impl Succession {
+impl TakeOver {
     pub(crate) fn new(
         common: &Common,
         tasks: &Tasks,
@@ -80,8 +80,8 @@ impl Succession {
         storage: &Arc<Storage>,
         replication: &ReplicationCell,
         supervisor: &Arc<Supervisor>,
-    ) -> Succession {
-        Succession {
+    ) -> TakeOver {
+        TakeOver {
             files: OnceLock::new(),
             record: watch::Sender::default(),
             changing: Mutex::default(),
@@ -164,19 +164,19 @@ impl Succession {
     pub(super) fn standing(&self) -> Standing {
         let (cluster, number) = self.identity();
         let record = self.record.borrow().clone();
-        let hold = record.hold(cluster);
-        let survivor = match hold {
+        let step = record.step(cluster);
+        let survivor = match step {
             None => self.running_survivor(),
-            Some(Hold::Fenced(_)) => self
+            Some(Step::Fenced(_)) => self
                 .inspection
                 .lock()
                 .as_ref()
                 .and_then(|found| found.as_ref().ok())
                 .map(|(own, _)| own.clone()),
-            Some(Hold::Frozen(_) | Hold::Forming(..) | Hold::Rejoining(_)) => None,
+            Some(Step::Frozen(_) | Step::Forming(..) | Step::Rejoining(_)) => None,
         };
-        let hosts = match (hold, &survivor) {
-            (Some(Hold::Forming(plan, _)), _) => plan.survivors.clone(),
+        let hosts = match (step, &survivor) {
+            (Some(Step::Forming(plan, _)), _) => plan.survivors.clone(),
             (_, survivor) => survivor.as_ref().map(|own| own.hosts.clone()).unwrap_or_default(),
         };
         let own = addresses::advertised(&self.config.announce.peer).to_owned();
@@ -186,7 +186,7 @@ impl Succession {
             number,
             addresses: [own].into_iter().chain(others).filter(|address| !address.is_empty()).collect(),
             lineage: self.peers.restore_status().lineage,
-            is_serving: hold.is_none() && self.replication.get().is_some_and(|running| running.has_quorum()),
+            is_serving: step.is_none() && self.replication.get().is_some_and(|running| running.has_quorum()),
             survivor: survivor.map(|own| Survivor { obstacle: self.obstacle(), ..own }),
             ..record.standing(cluster)
         }
@@ -303,14 +303,14 @@ impl Succession {
         }
     }
 
-    /// From now on, a hold stops the node.
+    /// From now on, a new step stops the node.
     pub(super) fn release(self: &Arc<Self>) {
         self.is_released.store(true, Ordering::Release);
         let this = self.clone();
         self.tasks.spawn_tracked(async move {
             let mut record = this.record();
             let is_held =
-                async { record.wait_for(|record| record.hold(this.identity().0).is_some()).await.is_ok() };
+                async { record.wait_for(|record| record.step(this.identity().0).is_some()).await.is_ok() };
             if this.tasks.stop_signal().run_until_cancelled(is_held).await == Some(true) {
                 this.suspend().await;
             }
@@ -319,8 +319,8 @@ impl Succession {
 
     fn stop_serving(&self, record: &Record) {
         let is_running = self.is_released.load(Ordering::Acquire) && self.lifecycle.stage() != Stage::Ended;
-        if let Some(hold) = record.hold(self.identity().0).filter(|_| is_running) {
-            self.supervisor.stop_serving(Transition::Suspended(describe(hold)));
+        if let Some(step) = record.step(self.identity().0).filter(|_| is_running) {
+            self.supervisor.stop_serving(Transition::Suspended(describe(step)));
         }
     }
 
@@ -331,22 +331,22 @@ impl Succession {
         self.storage.flush().await;
         // The other nodes would otherwise find out only with their next ping.
         let (cluster, number) = self.identity();
-        let mut hosts = match (record.hold(cluster), self.replication.get()) {
-            (Some(Hold::Frozen(attempt)), _) => attempt.plan.survivors.clone(),
+        let mut hosts = match (record.step(cluster), self.replication.get()) {
+            (Some(Step::Frozen(attempt)), _) => attempt.plan.survivors.clone(),
             (_, running) => running.map(|one| Survivor::of(&one.raft().members()).hosts).unwrap_or_default(),
         };
         hosts.remove(&number);
         self.meet_briefly(hosts.values().map(|host| &host.addresses.peer)).await;
         self.peers.transport().shutdown().await;
-        if let Some(hold @ Hold::Fenced(_)) = record.hold(cluster) {
-            tracing::error!("{}", describe(hold));
+        if let Some(step @ Step::Fenced(_)) = record.step(cluster) {
+            tracing::error!("{}", describe(step));
         }
         // After a restart, a node whose fence is not on disk would serve again.
         self.needs_restart.send_replace(self.is_saved.load(Ordering::Acquire));
     }
 
     fn fences(&self, record: &Record) -> bool {
-        matches!(record.hold(self.identity().0), Some(Hold::Fenced(_)))
+        matches!(record.step(self.identity().0), Some(Step::Fenced(_)))
     }
 
     pub(crate) fn is_fenced(&self) -> bool {
@@ -357,21 +357,21 @@ impl Succession {
         let _ = self.record().wait_for(|record| self.fences(record)).await;
     }
 
-    /// Resolves when the node has stopped for a hold, and must be started again.
+    /// Resolves when the node has stopped for a step, and must be started again.
     pub(crate) async fn until_restart(&self) {
         let _ = self.needs_restart.subscribe().wait_for(|needs| *needs).await;
     }
 }
 
 /// Says why a node does not serve, and what to do.
-pub(super) fn describe(hold: Hold<'_>) -> String {
-    match hold {
-        Hold::Frozen(_) => "frozen for a take-over".to_owned(),
-        Hold::Forming(plan, _) => format!("take-over: moving to the new cluster {}", plan.successor),
-        Hold::Fenced(fence) => format!(
+pub(super) fn describe(step: Step<'_>) -> String {
+    match step {
+        Step::Frozen(_) => "frozen for a take-over".to_owned(),
+        Step::Forming(plan, _) => format!("take-over: moving to the new cluster {}", plan.successor),
+        Step::Fenced(fence) => format!(
             "fenced: cluster {} has taken over from this node's cluster; run `quorate cluster rejoin` on this host",
             fence.successor
         ),
-        Hold::Rejoining(fence) => format!("joining cluster {}, which has taken over", fence.successor),
+        Step::Rejoining(fence) => format!("joining cluster {}, which has taken over", fence.successor),
     }
 }

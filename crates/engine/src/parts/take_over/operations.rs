@@ -6,36 +6,36 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_settings::ClusterId;
 
-use super::{EXCHANGE_TIMEOUT, RIVAL_TIMEOUT, Succession, describe};
+use super::{EXCHANGE_TIMEOUT, RIVAL_TIMEOUT, TakeOver, describe};
 use crate::membership::admin::{Done, Refusal, RefusalKind};
 use crate::membership::rules::{reject, unavailable};
 use crate::membership::take_over::{
-    Hold, LogEnd, Plan, Reply, Rival, Standing, StrandedWrites, Survey, TakeOverPlan, TakeOverRequest,
+    LogEnd, Plan, Reply, Rival, Standing, Step, StrandedWrites, Survey, TakeOverPlan, TakeOverRequest,
     TakeOverState, TakeOverStatus,
 };
 use crate::parts::Phase;
 
 const NOT_FENCED: &str = "this node is not fenced: it knows of no cluster that has taken over from its own";
 
-impl Succession {
+impl TakeOver {
     pub(crate) fn status(&self) -> TakeOverStatus {
         let record = self.record.borrow().clone();
         let cluster = self.identity().0;
-        let progress = |hold| match &*self.lifecycle.phase() {
-            Phase::Starting(why) if why.starts_with(&describe(hold)) => why.clone(),
-            _ => describe(hold),
+        let progress = |step| match &*self.lifecycle.phase() {
+            Phase::Starting(why) if why.starts_with(&describe(step)) => why.clone(),
+            _ => describe(step),
         };
         let aborted = record.abandoned.last().filter(|last| last.parent == cluster);
-        let (state, successor, detail) = match (record.hold(cluster), aborted) {
-            (Some(hold @ Hold::Frozen(one)), _) => {
-                (TakeOverState::Frozen, one.plan.successor, progress(hold))
+        let (state, successor, detail) = match (record.step(cluster), aborted) {
+            (Some(step @ Step::Frozen(one)), _) => {
+                (TakeOverState::Frozen, one.plan.successor, progress(step))
             }
-            (Some(hold @ Hold::Forming(plan, _)), _) => {
-                (TakeOverState::Forming, plan.successor, progress(hold))
+            (Some(step @ Step::Forming(plan, _)), _) => {
+                (TakeOverState::Forming, plan.successor, progress(step))
             }
-            (Some(hold @ Hold::Fenced(fence)), _) => (TakeOverState::Fenced, fence.successor, describe(hold)),
-            (Some(hold @ Hold::Rejoining(fence)), _) => {
-                (TakeOverState::Rejoining, fence.successor, progress(hold))
+            (Some(step @ Step::Fenced(fence)), _) => (TakeOverState::Fenced, fence.successor, describe(step)),
+            (Some(step @ Step::Rejoining(fence)), _) => {
+                (TakeOverState::Rejoining, fence.successor, progress(step))
             }
             (None, Some(last)) => (TakeOverState::Aborted, last.successor, last.reason.clone()),
             (None, None) => match record.standing(cluster).replaced.last() {
@@ -62,7 +62,7 @@ impl Succession {
     }
 
     /// Plans a take-over, and starts it if the request names that plan.
-    pub(crate) async fn take_over(&self, request: TakeOverRequest) -> Result<TakeOverPlan, Refusal> {
+    pub(crate) async fn start(&self, request: TakeOverRequest) -> Result<TakeOverPlan, Refusal> {
         let (plan, described) = self.survey(&request).await?.plan()?;
         match &request.plan {
             None => return Ok(described),
@@ -149,8 +149,8 @@ impl Succession {
     /// Abandons the take-over for which this node is frozen.
     pub(crate) fn abort(&self) -> Result<Done, Refusal> {
         let mut result = Ok(done(false, "this node is not frozen for a take-over"));
-        let changed = self.change(|record| match record.hold(self.identity().0) {
-            Some(Hold::Frozen(attempt)) => {
+        let changed = self.change(|record| match record.step(self.identity().0) {
+            Some(Step::Frozen(attempt)) => {
                 let reason = format!("an operator aborted it on node {}", self.identity().1);
                 record.abandon(&attempt.plan.clone(), reason);
                 let message = "the take-over is aborted, and the survivors return to their old cluster. If an unreachable \
@@ -158,7 +158,7 @@ impl Succession {
                                over again first";
                 result = Ok(done(true, message));
             }
-            Some(Hold::Forming(..)) => {
+            Some(Step::Forming(..)) => {
                 result =
                     Err(reject(RefusalKind::Unsafe, "the take-over is committed, and cannot be aborted"));
             }
@@ -217,7 +217,7 @@ impl Succession {
             )));
         }
         let changed = self.change(|record| {
-            if matches!(record.hold(self.identity().0), Some(Hold::Fenced(_))) {
+            if matches!(record.step(self.identity().0), Some(Step::Fenced(_))) {
                 record.leaving = Some(own.cluster);
             }
         });
