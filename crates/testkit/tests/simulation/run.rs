@@ -15,7 +15,7 @@ use std::time::Duration;
 use quorate_chaos::{SharedState, Workload};
 use quorate_engine::admin::NodeReport;
 use quorate_engine::level;
-use quorate_engine::session::Backend;
+use quorate_engine::session::{Backend, ReadMode};
 use quorate_engine::{Error, Node, Phase};
 use quorate_history::History;
 
