@@ -10,7 +10,7 @@ use quorate_engine::Stage;
 use crate::{Components, Error, Membership, Node, NodeBuilder, Phase};
 
 /// The system chooses a free port at each start.
-const PEER_BIND: &str = "127.engine.1:0";
+const PEER_BIND: &str = "127.0.0.1:0";
 /// The log allocates two segments in advance.
 pub(crate) const SEGMENT_BYTES: u64 = 4 << 20;
 

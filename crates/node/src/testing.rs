@@ -129,7 +129,7 @@ impl Cluster {
         let directory = std::env::temp_dir().join(name);
         std::fs::create_dir(&directory).map_err(failed)?;
         let mut cluster = Cluster { nodes: Vec::new(), clock: Clock::default(), directory };
-        let sockets: io::Result<Vec<_>> = (0..count).map(|_| TcpListener::bind("127.engine.1:0")).collect();
+        let sockets: io::Result<Vec<_>> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
         let sockets = sockets.map_err(failed)?;
         let address = |(number, socket): (u32, &TcpListener)| Ok((number, socket.local_addr()?.to_string()));
         let peers: BTreeMap<u32, String> =
