@@ -17,33 +17,31 @@ pub(super) const SETTINGS: &[Gated] = &[Setting::new(
     "100000000",
     "Budget of one script or function call, in steps of about one Lua instruction. A script that exceeds it is aborted \
      and has no effect. Library calls and long replies can add a reserve of up to eight times as much. \
-     All nodes are busy while a script runs. Needs feature level 5.",
+     All nodes are busy while a script runs.",
 )
 .since(State::SCRIPT_ROLLBACK),
 Setting::new("databases", Cluster, Integer(1, i32::MAX as i64), "16",
-    "Number of databases, at most 256. It cannot be lowered while a database beyond the new number is in use. Needs \
-     feature level 5.").since(State::MORE_DATABASES),
+    "Number of databases, at most 256. It cannot be lowered while a database beyond the new number is in use.").since(State::MORE_DATABASES),
 Setting::new("blocking-pop-delivery", Cluster, Choice(&["at-least-once", "at-most-once"]), "at-least-once",
     "What happens to a popped element if it is unknown whether the client received it: `at-least-once` requeues it, \
-     and `at-most-once` drops it. Needs feature level 5.").since(State::DELIVERY_CHOICE),
+     and `at-most-once` drops it.").since(State::DELIVERY_CHOICE),
 Setting::new("declared-settings", Cluster, super::Kind::Text, "",
     "Names of the settings that `cluster-settings-file` has set. Quorate maintains this list, to reset a setting whose \
-     line is removed. Needs feature level 5.").since(State::DECLARED_SETTINGS),
-Setting::new("hide-user-data-from-log", Cluster, Switch, "no", "Keep keys and values out of the log. Needs feature level 5.").compatibility_only().since(State::REDIS_7_4),
-Setting::new("max-new-connections-per-cycle", Cluster, Integer(1, 1000), "10", "Connections accepted per event loop cycle. Needs feature level 5.").compatibility_only().since(State::REDIS_7_4),
-Setting::new("max-new-tls-connections-per-cycle", Cluster, Integer(1, 1000), "1", "TLS connections accepted per event loop cycle. Needs feature level 5.").compatibility_only().since(State::REDIS_7_4),
+     line is removed.").since(State::DECLARED_SETTINGS),
+Setting::new("hide-user-data-from-log", Cluster, Switch, "no", "Keep keys and values out of the log.").compatibility_only().since(State::REDIS_7_4),
+Setting::new("max-new-connections-per-cycle", Cluster, Integer(1, 1000), "10", "Connections accepted per event loop cycle.").compatibility_only().since(State::REDIS_7_4),
+Setting::new("max-new-tls-connections-per-cycle", Cluster, Integer(1, 1000), "1", "TLS connections accepted per event loop cycle.").compatibility_only().since(State::REDIS_7_4),
 Setting::new("undo-until", Cluster, Integer(0, i64::MAX), "0",
     "Set by `quorate undo`. Until this cluster time, in milliseconds since the Unix epoch, deleting a missing key counts \
-     as a change for `WATCH`. Needs feature level 5.").since(State::UNDO_GUARD),
+     as a change for `WATCH`.").since(State::UNDO_GUARD),
 Setting::new("acknowledge", Cluster, Choice(&["disk", "memory"]), "disk",
     "When a write is acknowledged. `disk`: a majority of voters has fsynced it. `memory`: that, or all voters hold it in \
-     memory; a crash of all voters can then lose up to 100 ms of writes. Needs feature level 5.").since(State::MEMORY_COMMITS),
+     memory; a crash of all voters can then lose up to 100 ms of writes.").since(State::MEMORY_COMMITS),
 Setting::new("loss-after-ms", Cluster, Integer(0, i64::MAX), "0",
     "Set by Quorate after a crash of all voters: writes acknowledged after this cluster time, in milliseconds since the \
-     Unix epoch, may be missing. Needs feature level 5.").since(State::MEMORY_COMMITS),
+     Unix epoch, may be missing.").since(State::MEMORY_COMMITS),
 Setting::new("loss-reported-ms", Cluster, Integer(0, i64::MAX), "0",
-    "The cluster time at which Quorate set `loss-after-ms`. Set it to 0 to clear the report. Needs feature level \
-     5.").since(State::MEMORY_COMMITS),
+    "The cluster time at which Quorate set `loss-after-ms`. Set it to 0 to clear the report.").since(State::MEMORY_COMMITS),
 ];
 
 /// A row of the settings table, and the feature level from which it can be set.
