@@ -208,7 +208,11 @@ async fn a_call_that_is_always_polled_too_late_fails_instead_of_keeping_the_lock
     let error = completes(async {
         loop {
             let token = last_token(&client).await;
-            if let Some(result) = suspended.as_mut().now_or_never() {
+            // Otherwise a whole attempt could fit into one poll.
+            run(&client, "CLIENT PAUSE 600000 WRITE").await;
+            let polled = suspended.as_mut().now_or_never();
+            run(&client, "CLIENT UNPAUSE").await;
+            if let Some(result) = polled {
                 break result.unwrap_err();
             }
             until(async || last_token(&client).await != token && expiry_ms(&client).await == -2).await;
