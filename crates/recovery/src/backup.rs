@@ -125,6 +125,5 @@ pub(crate) fn read(file: &Path, reader: &mut SnapshotReader) -> Result<Replicate
         decoder.push(&block).map_err(|error| invalid(error.to_string()))?;
     }
     replicated.state = decoder.finish_without_connections().map_err(|error| invalid(error.to_string()))?;
-    replicated.state.feature_level = replicated.level;
     Ok(replicated)
 }

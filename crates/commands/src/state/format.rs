@@ -281,6 +281,7 @@ fn push_code(blocks: &mut Vec<Vec<u8>>, kind: u8, code: &[u8]) {
 /// Reads the blocks of a [`StateEncoder`] in their order.
 #[derive(Debug, Default)]
 pub struct StateDecoder {
+    version: u16,
     clock: Option<Millis>,
     time_micros: i64,
     settings: Settings,
@@ -310,7 +311,8 @@ impl StateDecoder {
     pub fn push(&mut self, block: &[u8]) -> Result<(), DecodeError> {
         match (self.clock, block.split_first()) {
             (None, Some((&HEADER, head))) => {
-                let (clock, time_micros) = read_header(head)?;
+                let (version, clock, time_micros) = read_header(head)?;
+                self.version = version;
                 (self.clock, self.time_micros) = (Some(clock), time_micros);
             }
             (None, _) => return Err(DecodeError::NoSnapshot),
@@ -339,7 +341,8 @@ impl StateDecoder {
         let deliveries = deliveries::decode(&self.deliveries).ok_or(DecodeError::Deliveries)?;
         let StateDecoder { settings, scripts, users, subscriptions, .. } = self;
         let users = users.unwrap_or_else(|| implied_users(&settings));
-        let feature_level = u32::MAX;
+        // The highest that writes this version again. The caller knows the exact one.
+        let feature_level = if self.version == VERSION { u32::MAX } else { State::STORED_FUNCTIONS - 1 };
         Ok(State {
             keyspace,
             settings,
@@ -463,8 +466,8 @@ impl StateDecoder {
     }
 }
 
-/// Returns the clock, and the microseconds of `TIME`.
-fn read_header(head: &[u8]) -> Result<(Millis, i64), DecodeError> {
+/// Returns the version, the clock, and the microseconds of `TIME`.
+fn read_header(head: &[u8]) -> Result<(u16, Millis, i64), DecodeError> {
     let head = head.strip_prefix(MAGIC.as_slice()).ok_or(DecodeError::NoSnapshot)?;
     let (version, head) = head.split_first_chunk().ok_or(DecodeError::Truncated)?;
     let found = u16::from_le_bytes(*version);
@@ -477,7 +480,7 @@ fn read_header(head: &[u8]) -> Result<(Millis, i64), DecodeError> {
         time if found >= VERSION_WITH_TIME => time.try_into().map_err(|_| DecodeError::Truncated)?,
         _ => return Err(DecodeError::Truncated),
     };
-    Ok((Millis(i64::from_le_bytes(*clock)), i64::from_le_bytes(time)))
+    Ok((found, Millis(i64::from_le_bytes(*clock)), i64::from_le_bytes(time)))
 }
 
 /// Splits off a byte string with a two-byte length prefix.

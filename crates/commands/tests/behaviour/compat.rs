@@ -65,6 +65,7 @@ fn written_by(lines: &[&str]) -> Node {
         assert!(!matches!(reply, Value::Error(_)), "{line}: {reply:?}");
     }
     node.state.clock = node.clock;
+    node.state.feature_level = State::STORED_FUNCTIONS - 1;
     node
 }
 

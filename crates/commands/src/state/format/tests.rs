@@ -124,8 +124,8 @@ fn invalid_snapshots_are_rejected() {
     assert_matches!(State::decode(&blocks[..0]), Err(DecodeError::NoSnapshot));
     assert_matches!(State::decode(&blocks[..2]), Err(DecodeError::Keyspace(_)));
     let mut later = blocks;
-    later[0][5] = 7;
-    assert_matches!(State::decode(&later), Err(DecodeError::Version { found: 7 }));
+    later[0][5] = 8;
+    assert_matches!(State::decode(&later), Err(DecodeError::Version { found: 8 }));
 }
 
 proptest! {
