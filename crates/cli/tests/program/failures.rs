@@ -132,7 +132,9 @@ fn the_environment_selects_the_cas_of_the_system() {
         Outcome::of(quorate(line).env_remove("SSL_CERT_FILE").env_remove("SSL_CERT_DIR").env(variable, path))
     };
     // The admin client and the RESP client load their CAs separately.
-    let status = format!("cluster status --url https://{}", served.address);
+    let token = dir.path().join("token");
+    std::fs::write(&token, crate::TOKEN).expect("writes");
+    let status = format!("cluster status --url https://{} --token-file {}", served.address, token.display());
     let export =
         format!("export {} --from rediss://{}", dir.path().join("out.rdb").display(), served.address);
     for line in [&status, &export] {

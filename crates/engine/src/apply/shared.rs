@@ -476,31 +476,35 @@ impl SharedState {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::sync::OnceLock;
 
-    /// Returns whether a reader has run between two entries. It cannot if it has not begun to wait yet.
-    fn reader_runs_between_entries(shared: &SharedState) -> bool {
-        let has_read = AtomicBool::new(false);
-        std::thread::scope(|scope| {
-            let (first, locked) = (shared.write(), Instant::now());
-            scope.spawn(|| {
-                let _state = shared.lock_on_own_thread();
-                has_read.store(true, Ordering::SeqCst);
-            });
-            while shared.blocked_readers.load(Ordering::SeqCst) == 0
-                || locked.elapsed() < 5 * FAIR_UNLOCK_TIMEOUT
-            {
-                std::thread::yield_now();
-            }
-            shared.unlock(first, locked);
-            let _second = shared.write();
-            has_read.load(Ordering::SeqCst)
-        })
-    }
+    use procfs_core::FromRead;
+    use procfs_core::process::Stat;
+
+    use super::*;
 
     #[test]
     fn a_blocked_reader_runs_before_the_next_entry() {
         let shared = SharedState::new();
-        assert!((0..200).any(|_| (0..10).all(|_| reader_runs_between_entries(&shared))));
+        // A reader can also sleep on its way to the lock, for example in the allocator. It is then overtaken.
+        let runs_in_between = || {
+            let (stat_file, has_read) = (OnceLock::new(), AtomicBool::new(false));
+            let is_asleep = |file| Stat::from_file(file).is_ok_and(|stat| stat.state == 'S');
+            std::thread::scope(|scope| {
+                let first = shared.write();
+                scope.spawn(|| {
+                    stat_file.get_or_init(|| std::fs::canonicalize("/proc/thread-self/stat").expect("Linux"));
+                    let _state = shared.lock_on_own_thread();
+                    has_read.store(true, Ordering::SeqCst);
+                });
+                while shared.blocked_readers.load(Ordering::SeqCst) == 0 || !is_asleep(stat_file.wait()) {
+                    std::thread::yield_now();
+                }
+                shared.unlock(first, Instant::now());
+                let _second = shared.write();
+                has_read.load(Ordering::SeqCst)
+            })
+        };
+        assert!((0..5).any(|_| (0..20).all(|_| runs_in_between())));
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use quorate_commands::{MemoryReport, State, StateDecoder, Ticket, Unblock};
+use quorate_commands::{MemoryReport, StateDecoder, Ticket, Unblock};
 use quorate_keyspace::{DbIndex, Millis, Version};
 use quorate_raft::NodeId;
 use quorate_settings::ClusterId;
@@ -99,7 +99,7 @@ fn the_head_of_a_snapshot_has_the_memory_limits_from_level_4_on() {
 
 #[test]
 fn the_head_of_a_snapshot_has_pressure_and_stopped_voters_from_level_6_on() {
-    let mut replicated = Replicated { level: State::MEMORY_BUDGET, seeded: true, ..Replicated::new() };
+    let mut replicated = Replicated { level: 6, seeded: true, ..Replicated::new() };
     let own = |limit_bytes, data_bytes_max| Report::Memory(MemoryReport { limit_bytes, data_bytes_max });
     for (node, report) in
         [(1, own(400 << 20, Some(250 << 20))), (1002, own(8 << 30, None)), (1002, Report::Down)]
