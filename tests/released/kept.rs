@@ -87,3 +87,11 @@ fn from_text(text: &str) -> Vec<u8> {
     };
     text.split(' ').filter(|text| !text.is_empty()).flat_map(part).collect()
 }
+
+/// Gives a keyspace's header an earlier version, and returns other blocks unchanged. Later versions only add records.
+pub(crate) fn as_keyspace_version(mut block: Vec<u8>, version: u8) -> Vec<u8> {
+    if block.starts_with(b"\x01QKEY") {
+        block[5] = version;
+    }
+    block
+}

@@ -61,18 +61,6 @@ fn a_snapshot_under_random_overwrites_holds_a_small_part_of_the_data() {
     }
 }
 
-#[test]
-fn databases_are_not_interleaved_for_older_nodes() {
-    let _turn = take_turn();
-    let mut node = Measured::new();
-    ["SET a 1", "COPY a b DB 1"].into_iter().for_each(|line| node.run_line(line));
-    for (feature_level, version) in [(State::MEMORY_BUDGET - 1, 1), (State::MEMORY_BUDGET, 4)] {
-        node.state.feature_level = feature_level;
-        let keyspace = node.state.encode_live().find(|block| block.starts_with(b"\x01QKEY"));
-        assert_eq!(keyspace.expect("a keyspace header")[5], version);
-    }
-}
-
 /// Configures the allocator as the binary does: it returns allocations of 8 MiB and more to the system at once.
 fn release_large_at_once() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(8 * MIB)));

@@ -51,7 +51,7 @@ const _: fn() = || {
 };
 
 impl Snapshot {
-    /// Whether any hash has expiring fields. Older versions cannot read such a snapshot, nor older replicas such a
+    /// Whether any hash has expiring fields. Older replicas cannot read such a
     /// hash.
     pub fn has_expiring_fields(&self) -> bool {
         self.has_timed_hashes

@@ -53,9 +53,9 @@ pub const VERSION: u16 = 7;
 const VERSION_WITH_TIME: u16 = 6;
 /// The first version with a separate cache for `EVAL`.
 const VERSION_WITH_EVAL_CACHE: u16 = 5;
-/// The version without libraries of runtime V2, which 0.2.0 reads.
+/// The version without libraries of runtime V2.
 const VERSION_WITHOUT_V2_LIBRARIES: u16 = 2;
-/// The version without pending deliveries, which older binaries read too.
+/// The version without pending deliveries.
 const VERSION_WITHOUT_DELIVERIES: u16 = 1;
 const HEADER: u8 = 0x41;
 const SETTINGS: u8 = 0x42;

@@ -135,12 +135,9 @@ impl State {
         }
     }
 
-    /// Encodes a capture of a state that keeps changing, in the order that frees memory soonest among those that all
-    /// nodes of the cluster can read.
+    /// Encodes a capture of a state that keeps changing, in the order that frees memory soonest.
     pub fn encode_live(&self) -> StateEncoder {
-        let may_interleave = self.feature_level >= State::MEMORY_BUDGET;
-        let order = if may_interleave { DrainOrder::Interleaved } else { DrainOrder::Sequential };
-        StateEncoder::new(self.capture(), order)
+        StateEncoder::new(self.capture(), DrainOrder::Interleaved)
     }
 
     /// Decodes the blocks of a [`StateEncoder`].

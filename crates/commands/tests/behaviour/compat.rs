@@ -70,11 +70,12 @@ fn written_by(lines: &[&str]) -> Node {
 }
 
 /// Compares the node's snapshot with a fixture, and returns the state that the fixture decodes to.
-fn check_snapshot(witness: &Node, fixture: &str) -> State {
+fn check_snapshot(witness: &Node, version: u8) -> State {
     // Each block has its length in front: four bytes, little-endian.
     let framed = |block: Vec<u8>| [&(block.len() as u32).to_le_bytes()[..], &block].concat();
-    let fresh: Vec<u8> = witness.state.capture().encode().flat_map(framed).collect();
-    let kept = released::check_file(fixture, &fresh);
+    let blocks = witness.state.capture().encode().map(|block| released::as_keyspace_version(block, version));
+    let fresh: Vec<u8> = blocks.flat_map(framed).collect();
+    let kept = released::check_file(&format!("fixtures/v{version}/state.snapshot"), &fresh);
     let (mut bytes, mut blocks) = (&kept[..], Vec::new());
     while let Some((length, rest)) = bytes.split_first_chunk::<4>() {
         let (block, rest) = rest.split_at(u32::from_le_bytes(*length) as usize);
@@ -90,7 +91,7 @@ fn check_snapshot(witness: &Node, fixture: &str) -> State {
 #[test]
 fn the_first_snapshot_of_every_type_stays_readable() {
     let witness = written_by(WRITES);
-    let state = check_snapshot(&witness, "fixtures/v1/state.snapshot");
+    let state = check_snapshot(&witness, 1);
 
     let mut node = Node { state, ..witness };
     for (key, encoding) in [
@@ -149,7 +150,7 @@ fn an_rdb_file_of_every_type_is_that_of_the_released_version() {
 #[test]
 fn hashes_with_field_expiries_stay_readable() {
     let witness = written_by(WRITES_OF_VERSION_2);
-    let state = check_snapshot(&witness, "fixtures/v2/state.snapshot");
+    let state = check_snapshot(&witness, 2);
 
     let (keyspace, mut file) = (witness.state.keyspace.capture(), Vec::new());
     assert!(keyspace.has_expiring_fields());

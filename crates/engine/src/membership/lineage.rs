@@ -42,7 +42,7 @@ pub(crate) enum Conflict {
 }
 
 impl RestoreStatus {
-    /// Whether there is nothing to send. Messages then equal those of earlier versions.
+    /// Whether there is nothing to send.
     pub(crate) fn is_unused(&self) -> bool {
         *self == Self::default()
     }

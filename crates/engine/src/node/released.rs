@@ -128,7 +128,7 @@ fn a_released_backup_round_trips_byte_for_byte() {
     let mut writer = store.create().expect("a snapshot");
     writer.write_block(&machine::encode_head(&replicated)).expect("written");
     for block in state.capture().encode() {
-        writer.write_block(&block).expect("written");
+        writer.write_block(&kept::as_keyspace_version(block, 1)).expect("written");
     }
     let manifest = reader.info().manifest.clone();
     let info =

@@ -5,8 +5,7 @@
 
 use super::{
     ACCESSED, BLOCK_BYTES_MAX, Contents, DATABASE, END, ENTRY, EXPIRES, HEADER, MAGIC, MORE,
-    RECORD_BYTES_MIN, REMOVALS, SELECT, SWAPPED, VERSION, VERSION_WITH_DEFAULT_DATABASES,
-    VERSION_WITH_SEQUENTIAL_DATABASES, VERSION_WITHOUT_TIMED_HASHES, WalkPosition,
+    RECORD_BYTES_MIN, REMOVALS, SELECT, SWAPPED, VERSION, WalkPosition,
 };
 use crate::packed::push_varint;
 use crate::removals::Removals;
@@ -27,34 +26,24 @@ pub struct Encoder {
 
 #[derive(Debug)]
 enum Stage {
-    Header { version: u16, seed: Seed },
+    Header { seed: Seed },
     Removals(Removals),
     Entries,
     Done,
 }
 
 impl Snapshot {
-    /// The snapshot as blocks that every version reads which knows its contents. The bytes are a function of contents
-    /// alone, unless the keyspace is written to meanwhile: that changes the order of entries.
+    /// The snapshot as blocks. The bytes are a function of contents alone, unless the keyspace is written to meanwhile:
+    /// that changes the order of entries.
     pub fn encode(self) -> Encoder {
         self.encode_in(DrainOrder::Sequential)
     }
 
-    /// Like [`Snapshot::encode`]. Interleaving needs format version 4 if several databases have keys.
+    /// Like [`Snapshot::encode`], with the databases in this order.
     pub fn encode_in(self, order: DrainOrder) -> Encoder {
-        let filled = self.dbs.iter().filter(|(_, map, _)| !map.is_empty()).count();
-        let version = if order == DrainOrder::Interleaved && filled > 1 {
-            VERSION
-        } else if self.dbs.len() > DATABASES {
-            VERSION_WITH_SEQUENTIAL_DATABASES
-        } else if self.has_timed_hashes {
-            VERSION_WITH_DEFAULT_DATABASES
-        } else {
-            VERSION_WITHOUT_TIMED_HASHES
-        };
         let used = self.dbs.iter().filter(|(_, map, removals)| !map.is_empty() || !removals.is_empty());
         Encoder {
-            stage: Stage::Header { version, seed: self.seed },
+            stage: Stage::Header { seed: self.seed },
             undeclared: used.rev().map(|(db, _, removals)| (*db, removals.clone())).collect(),
             db: None,
             entries: self.drain(order),
@@ -70,10 +59,10 @@ impl Encoder {
         out.clear();
         while out.len() + RECORD_BYTES_MIN <= BLOCK_BYTES_MAX {
             match &self.stage {
-                Stage::Header { version, seed } => {
+                Stage::Header { seed } => {
                     out.push(HEADER);
                     out.extend_from_slice(MAGIC);
-                    out.extend_from_slice(&version.to_le_bytes());
+                    out.extend_from_slice(&VERSION.to_le_bytes());
                     out.extend_from_slice(&seed.0);
                     out.push(DATABASES as u8);
                     self.stage = Stage::Entries;

@@ -40,8 +40,8 @@
 //! | 14 | packed hash of which a field expires, ordered by expiry, those that stay last | records, see below |
 //! | 15 | hash table of which a field expires, ordered by (hash, field) | records, see below |
 //!
-//! Version 2 adds the types 14 and 15, version 3 databases above 15, and version 4 `select`. A keyspace is written in the
-//! lowest version that can hold it, in the order that the caller allows. `databases` is always 16.
+//! Version 2 adds the types 14 and 15, version 3 databases above 15, and version 4 `select`.
+//! `databases` is always 16.
 //!
 //! `pair := length:varint field length:varint value`, `member := length:varint bytes`, `block :=
 //! length:varint entries`, `record := pair ( 0x00 | 0x01 expires:i64 )`, lengths of at most 5 bytes. Types of one kind of value differ in what `OBJECT
@@ -67,14 +67,12 @@ const BLOCK_BYTES_MAX: usize = 64 * 1024;
 const RECORD_BYTES_MIN: usize = 64;
 
 const MAGIC: &[u8; 4] = b"QKEY";
-/// The highest keyspace format version that this binary writes.
+/// The keyspace format version that this binary writes.
 pub const VERSION: u16 = 4;
 /// The version in which the entries of a database are contiguous.
 const VERSION_WITH_SEQUENTIAL_DATABASES: u16 = 3;
 /// The version with only the default databases.
 const VERSION_WITH_DEFAULT_DATABASES: u16 = 2;
-/// The version without hash field expiry, which older binaries can also read.
-const VERSION_WITHOUT_TIMED_HASHES: u16 = 1;
 
 const HEADER: u8 = 0x01;
 const DATABASE: u8 = 0x02;

@@ -282,11 +282,12 @@ fn decode_errors_name_their_cause() {
     assert_eq!(Keyspace::decode(none).map(|k| k.seed()), Err(Error::Truncated("the sequence of blocks")));
 }
 
-fn check_released_blocks(keyspace: &Keyspace, fixture: &str) {
-    let blocks = keyspace.capture().encode().enumerate();
+fn check_released_blocks(keyspace: &Keyspace, version: u8) {
+    let blocks =
+        keyspace.capture().encode().map(|block| kept::as_keyspace_version(block, version)).enumerate();
     let written: Vec<_> = blocks.map(|(number, block)| (format!("block-{number}"), block)).collect();
     assert!(written.len() > 1, "a value continues in the next block");
-    let kept = kept::check(fixture, &written);
+    let kept = kept::check(&format!("fixtures/v{version}/blocks.txt"), &written);
     assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), keyspace.digest());
     check_round_trip(keyspace);
 }
@@ -305,12 +306,12 @@ fn blocks_are_those_of_the_released_version() {
     let [a, b] = [3, 4].map(|index| DbIndex::new(index).expect("a database"));
     keyspace.db_mut(a).set(b"other", Value::string(b"text"), None, Version(304));
     keyspace.swap(a, b, NOW, Version(305));
-    check_released_blocks(&keyspace, "fixtures/v1/blocks.txt");
+    check_released_blocks(&keyspace, 1);
 }
 
 /// Version 2 adds hashes with expiring fields. This covers both encodings, and a hash that spans blocks.
 #[test]
-fn hashes_with_expiring_fields_are_written_as_version_2() {
+fn hashes_with_expiring_fields_are_those_of_version_2() {
     let mut keyspace = Keyspace::new(Seed(*b"0123456789abcdef"));
     let seed = keyspace.seed();
     let hash = |fields: usize, value: &[u8]| {
@@ -326,21 +327,11 @@ fn hashes_with_expiring_fields_are_written_as_version_2() {
     db.set(b"packed", hash(4, b"value"), None, Version(300));
     db.set(b"table", hash(3, &[b'x'; 65]), Some(Millis(9_000)), Version(301));
     db.set(b"large", hash(3, &[b'x'; 30_000]), None, Version(302));
-    check_released_blocks(&keyspace, "fixtures/v2/blocks.txt");
-
-    let version = |keyspace: &Keyspace| keyspace.capture().encode().next().expect("a block")[5];
-    assert_eq!(version(&keyspace), 2);
-    let db = keyspace.db_mut(DbIndex::ZERO);
-    for key in [&b"packed"[..], b"table", b"large"] {
-        let mut entry = db.get_mut(key, NOW, Version(303)).expect("it was set");
-        let hash = entry.value_mut().as_hash_mut().expect("a hash");
-        assert!(hash.set_expires(b"field 1", None) && hash.remove(b"field 2"));
-    }
-    assert_eq!(version(&keyspace), 1, "older programs read what has no such fields");
+    check_released_blocks(&keyspace, 2);
 }
 
 #[test]
-fn databases_above_15_are_written_as_version_3_once_they_are_used() {
+fn databases_above_15_are_those_of_version_3_once_they_are_used() {
     let mut keyspace = Keyspace::new(Seed(*b"0123456789abcdef"));
     let [low, unused, high] = [16, 100, 255].map(|number| DbIndex::new(number).expect("below the maximum"));
     let blocks = |keyspace: &Keyspace| keyspace.capture().encode().collect::<Vec<_>>();
@@ -351,12 +342,11 @@ fn databases_above_15_are_written_as_version_3_once_they_are_used() {
 
     keyspace.db_mut(high).set(b"a", Value::integer(7), Some(Millis(5_000)), Version(300));
     keyspace.db_mut(low).set(b"b", Value::integer(8), None, Version(301));
-    let written = blocks(&keyspace).concat();
-    assert_eq!(written[5], 3);
+    let written = kept::as_keyspace_version(blocks(&keyspace).concat(), 3);
     let kept = kept::check("fixtures/v3/blocks.txt", &[("block-0", written.clone())]);
     assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), keyspace.digest());
     check_round_trip(&keyspace);
-    let as_version_2 = [&written[..5], &[2], &written[6..]].concat();
+    let as_version_2 = kept::as_keyspace_version(written, 2);
     assert_matches!(Keyspace::decode([as_version_2]), Err(crate::Error::Corrupt(_)));
 }
 
@@ -366,12 +356,8 @@ fn interleaved_databases_are_written_as_version_4() {
     let other = DbIndex::new(5).expect("a database");
     let interleaved = |keyspace: &Keyspace| keyspace.capture().encode_in(DrainOrder::Interleaved);
     keyspace.db_mut(DbIndex::ZERO).set(b"a", Value::integer(7), None, Version(300));
-    assert!(interleaved(&keyspace).eq(keyspace.capture().encode()), "one database needs no new version");
-
     keyspace.db_mut(other).set(b"b", Value::integer(8), None, Version(301));
-    let sequential = keyspace.capture().encode().next().expect("a block");
-    let as_version = |bytes: &[u8], version| [&bytes[..5], &[version], &bytes[6..]].concat();
-    assert!(interleaved(&keyspace).eq([as_version(&sequential, 4)]), "without writes, nothing else differs");
+    assert!(interleaved(&keyspace).eq(keyspace.capture().encode()), "without writes, nothing differs");
 
     let (digest, mut encoder) = (keyspace.digest(), interleaved(&keyspace));
     keyspace.db_mut(other).set(b"b", Value::integer(9), None, Version(302));
@@ -379,7 +365,10 @@ fn interleaved_databases_are_written_as_version_4() {
     let kept = kept::check("fixtures/v4/blocks.txt", &[("block-0", written.clone())]);
     assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), digest);
     let error = |bytes: Vec<u8>| Keyspace::decode([bytes]).err();
-    assert_eq!(error(as_version(&written, 3)), Some(Error::Unknown { what: "record", tag: SELECT }));
+    assert_eq!(
+        error(kept::as_keyspace_version(written.clone(), 3)),
+        Some(Error::Unknown { what: "record", tag: SELECT })
+    );
     let undeclared = [&written[..24], &[SELECT, 0]].concat();
     assert_eq!(error(undeclared), Some(Error::Corrupt("databases out of order")));
 }
@@ -394,7 +383,7 @@ fn version_1_stays_readable() {
         \x02\x00\0\0\0\0\0\0\0\0\
         \x04\x81\x88\x13\0\0\0\0\0\0\xac\x02\x01\x08n\x07\0\0\0\0\0\0\0\
         \x06\x01\0\0\0\0\0\0\0";
-    let blocks: Vec<Vec<u8>> = keyspace.capture().encode().collect();
-    assert_eq!(blocks, [expected.to_vec()]);
+    assert!(keyspace.capture().encode().map(|block| kept::as_keyspace_version(block, 1)).eq([expected]));
+    assert_eq!(Keyspace::decode([expected]).expect("version 1").digest(), keyspace.digest());
     check_round_trip(&keyspace);
 }

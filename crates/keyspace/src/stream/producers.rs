@@ -228,7 +228,7 @@ impl Producers {
         self.record_with(producer, id, entry, now, Dropped::Oldest);
     }
 
-    /// As [`Producers::record`] in version 0.5.0 and earlier, for a cluster that can have such nodes: it loses a
+    /// As [`Producers::record`] in version 0.5.0 and earlier, for the replay of their entries: it loses a
     /// message that is retained twice when it drops the expired record.
     pub fn record_legacy(&mut self, producer: &[u8], id: &[u8], entry: StreamId, now: Millis) {
         self.record_with(producer, id, entry, now, Dropped::Newest);
