@@ -177,7 +177,7 @@ fn system_cas() -> Result<Vec<CertificateDer<'static>>, Error> {
     if found.certs.is_empty() {
         let cause = found.errors.first().map_or_else(String::new, |error| format!(" ({error})"));
         return Err(Error::Together(format!(
-            "no trusted CA certificates found on this system{cause}; specify a CA file"
+            "no trusted CA certificates found{cause}; specify a CA file, or correct or unset SSL_CERT_FILE and SSL_CERT_DIR"
         )));
     }
     Ok(found.certs)

@@ -24,8 +24,8 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the node at {address} runs version {version}, but this version shares a cluster only with {previous}; either \
-     reinstall the old version here and upgrade all nodes to {previous} first, or stop all nodes once and start them on \
-     this version",
+     reinstall the old version here and upgrade all nodes to {previous} first, or stop all nodes once, including that \
+     one, and start them on this version",
     previous = level::PREVIOUS_RELEASE
 )]
 pub(crate) struct OlderPeer {
