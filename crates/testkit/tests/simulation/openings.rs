@@ -66,12 +66,17 @@ impl Run {
     }
 
     fn abandon_a_write(&mut self, held: u32) -> Result<(), String> {
+        // The write leaves the node only if that is connected to the leader, and has no other batch in flight.
+        self.set_quiet(true);
+        self.reply_to(held, &["SET", "status", "new"])?;
+        let node = self.running_node(held)?;
+        self.until("the node is idle", RECOVERY_TIMEOUT, |_| node.pipeline_gauges() == Default::default())?;
         let (other, start) = (held % self.nodes + 1, sim::now());
         let length = BOUND + between(&self.seeds, 200, 600);
         self.begin(Fault::Hold { victim: Victim::Node(held), length });
-        let node = self.running_node(held)?;
         self.sim.spawn(held, async move { drop(node.execute(&["SET", "status", "running"]).await) });
         self.until("the bound passes", RECOVERY_TIMEOUT, |_| sim::now() >= start + BOUND)?;
+        self.set_quiet(false);
         self.reply_to(other, &["SET", "status", "done"])?;
         // A node's batches are applied in order, so the abandoned write is settled after this one.
         self.reply_to(held, &["SET", "returned", "1"])?;

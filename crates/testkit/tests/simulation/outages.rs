@@ -26,7 +26,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The operator repeats the command, since a restart forgets it.
 const ACCEPTANCE_INTERVAL: Duration = Duration::from_millis(200);
-const APPEND_DELAY: Duration = Duration::from_millis(200);
+const APPEND_DELAY: Duration = Duration::from_millis(400);
 /// The key or the user that must survive.
 const CONFIRMED: &str = "confirmed";
 /// A key that is written after an accepted loss.
@@ -285,7 +285,7 @@ impl Run {
         }
         self.heal();
         if !is_interrupted {
-            self.delay_first_append_to(absent)?;
+            self.delay_first_append_to(absent);
         }
         self.until("the absent voter rejoins or restarts", RECOVERY_TIMEOUT, |run| {
             !run.invariants.losses.is_absent(absent)
@@ -297,19 +297,10 @@ impl Run {
         Ok(())
     }
 
-    /// The first append shows the absent voter that its entries are lost. Before that, it may learn of the new leader.
-    fn delay_first_append_to(&mut self, absent: u32) -> Result<(), String> {
-        let leader = self.invariants.leader();
-        self.until("the absent voter learns of the leader", RECOVERY_TIMEOUT, |run| {
-            let node = run.hosts[&absent].node.lock().clone();
-            !run.invariants.losses.is_absent(absent)
-                || node.is_none_or(|node| {
-                    node.report().term >= run.invariants.term() && node.report().leader == leader
-                })
-        })?;
+    /// The first append shows the absent voter that its entries are lost. Before that, it learns of the new leader.
+    fn delay_first_append_to(&mut self, absent: u32) {
         let (from, until) = (self.number(Victim::Leader), sim::now() + APPEND_DELAY);
-        network::with(|network| network.link(from, absent).requests_held_until = until);
-        Ok(())
+        network::with(|network| network.link(from, absent).appends_held_until = until);
     }
 
     /// Writes a key through `writer`. If `absent` has kept running, it then reads that key until it has a reply.

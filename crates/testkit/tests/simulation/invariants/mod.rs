@@ -152,11 +152,6 @@ impl Invariants {
         self.states.digests.iter().map(|(index, (digest, _))| (*index, *digest)).collect()
     }
 
-    /// Returns the highest known term.
-    pub(crate) fn term(&self) -> u64 {
-        self.term
-    }
-
     /// Returns the leader of the highest known term.
     pub(crate) fn leader(&self) -> Option<u64> {
         self.leaders.highest().map(|(_, node)| node)

@@ -61,6 +61,8 @@ pub(crate) struct Link {
     pub(crate) held_until: Duration,
     /// The same, but only for connections that the sender opened, so its replies still arrive.
     pub(crate) requests_held_until: Duration,
+    /// The same, but only for connections that replicate the log, so heartbeats still arrive.
+    pub(crate) appends_held_until: Duration,
     /// Messages take up to this latency.
     pub(crate) slow: (Duration, Duration),
     /// This many messages in a thousand are lost.
@@ -77,7 +79,7 @@ impl Link {
     /// Returns the time at which all its faults have ended.
     pub(crate) fn healthy_from(&self) -> Duration {
         let loses_until = self.cut_until.max(self.lossy.0).max(self.drops_large_until);
-        let holds_until = self.held_until.max(self.requests_held_until);
+        let holds_until = self.held_until.max(self.requests_held_until).max(self.appends_held_until);
         loses_until.max(holds_until).max(self.slow.0).max(self.latency.0).max(self.lags_until)
     }
 }
@@ -118,6 +120,8 @@ struct Pipe {
     /// The current retransmission backoff of the first segment.
     resend: Duration,
     stalled_until: Duration,
+    /// Whether its handshake has opened the channel for appends.
+    has_appends: bool,
     arrived: VecDeque<Bytes>,
     unread_bytes: usize,
     /// The state as the reading end sees it.
@@ -137,6 +141,11 @@ struct Port {
     /// Connection ends that wait to be accepted.
     backlog: VecDeque<usize>,
     acceptor: Option<Waker>,
+}
+
+/// See the handshake in `docs/formats.md`.
+fn opens_append_channel(bytes: &[u8]) -> bool {
+    bytes.starts_with(b"QRTPEER\0") && bytes.get(12) == Some(&(quorate_raft::Channel::Append as u8))
 }
 
 fn opposite(pipe: usize) -> usize {
@@ -260,6 +269,11 @@ impl Network {
         let (due, segment) = pipe.sent.front_mut().filter(|(due, _)| *due <= now)?;
         let link = &self.links[pipe.from as usize][pipe.to as usize];
         if now < link.held_until.max(pipe.stalled_until) || (is_request && now < link.requests_held_until) {
+            return None;
+        }
+        pipe.has_appends |=
+            is_request && matches!(segment, Segment::Data(bytes) if opens_append_channel(bytes));
+        if pipe.has_appends && now < link.appends_held_until {
             return None;
         }
         let is_large = matches!(segment, Segment::Data(bytes) if bytes.len() > SMALL_PACKET_BYTES_MAX);
