@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, until, wait_until};
 use redis::Commands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
@@ -85,6 +86,16 @@ fn every_node_is_the_master_of_its_own_clients_and_redirects_them_at_shutdown() 
         assert_eq!(role(&cluster, i), "master");
     }
     let mut subscriber = Client::connect(sentinels[1]).expect("a Sentinel port");
+    // Its last reports of them may be from their start.
+    wait_until("the node has seen its peers serve", || {
+        let replicas = call_line(&mut subscriber, "SENTINEL replicas myprimary");
+        let is_up = |replica: &Value| {
+            replica.as_array().is_some_and(|fields| fields.iter().any(|field| field.as_str() == Some("ok")))
+        };
+        replicas
+            .as_array()
+            .is_some_and(|replicas| replicas.iter().filter(|replica| is_up(replica)).count() == 2)
+    });
     subscriber.call(&["SUBSCRIBE", "+switch-master"]).expect("it subscribes");
     cluster.stop(1);
     let (text, own) = (next_message(&mut subscriber), cluster.nodes[1].resp);
