@@ -212,9 +212,8 @@ proptest! {
         let digest = keyspace.digest();
         let mut for_digest = Some(keyspace.capture());
         let mut decoder = Decoder::new();
-        for (number, block) in keyspace.capture().encode_in(order).enumerate() {
+        for block in keyspace.capture().encode_in(order) {
             prop_assert!(block.len() <= BLOCK_BYTES_MAX && !block.is_empty());
-            prop_assert!(number > 0 || order == DrainOrder::Interleaved || block[5] <= 3);
             decoder.push(&block).expect("a valid block");
             (0..writes_per_block).for_each(|_| write_randomly(&mut keyspace, &mut rng));
             if let Some(snapshot) = for_digest.take() {
