@@ -64,7 +64,7 @@ impl Run {
 
         if seeds.below(2) == 0 {
             self.note(format_args!("the operator restores the lost branch"));
-            *self.site().production.lock() = Some(lost.into());
+            *self.site().production.lock() = Some(lost);
             self.restore_from_archive()?;
             self.expect_data(&acknowledged, "the restore of a branch")?;
         } else {

@@ -401,7 +401,7 @@ impl SiteRun {
             async move {
                 let catalog = archive.catalog().await.map_err(|error| error.to_string())?;
                 let picked = catalog.lineage(None).map_err(|error| error.to_string())?[0].cluster();
-                if Some(picked.into()) == cluster { Ok(()) } else { Err(format!("it picks {picked}")) }
+                if Some(picked) == cluster { Ok(()) } else { Err(format!("it picks {picked}")) }
             }
         })
     }
