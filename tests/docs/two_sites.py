@@ -28,7 +28,7 @@ FIRST, SECOND = ("a", "b", "c"), ("d", "e", "f")
 NEAR, FAR = "here", "old"
 ONE_WAY_SECONDS = 0.02
 TESTS = pathlib.Path(__file__).resolve().parent.parent
-CLAIM = TESTS.parent / "crates/node/src/client/lock/claim.rs"
+CLAIM = TESTS.parent / "crates/commands/src/locks/hash.rs"
 # A switchover may delay a round of two requests by this many seconds, on a machine that all hosts share.
 PAUSE_MAX = 3
 

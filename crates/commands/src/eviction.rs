@@ -9,6 +9,7 @@
 
 use quorate_keyspace::{AccessClock, Blob, DbIndex, Entry, Millis, Rng, Value, Version};
 
+use crate::locks::hash::KEY as LOCKS_KEY;
 use crate::{EventClass, Events, Settings, State};
 
 /// The most keys that an entry evicts for excess that predates it; later entries continue. An entry always evicts
@@ -19,9 +20,6 @@ const POOL_LEN: usize = 16;
 /// How much a request, transaction or script may add before its `denyoom` commands fail. A quarter of `maxmemory`
 /// applies instead if that is more.
 const ADDED_BYTES_MAX: usize = 256 * 1024 * 1024;
-
-/// The key in database 0 that holds the library's locks. Its eviction would give each of them a second holder.
-pub const LOCKS_KEY: &[u8] = b"quorate:locks";
 
 /// The result of [`State::evict`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -305,7 +303,7 @@ impl State {
     }
 
     fn keeps_locks_in(&self, db: DbIndex) -> bool {
-        db == DbIndex::ZERO && self.feature_level >= State::KEPT_LOCKS
+        db == DbIndex::ZERO && (State::KEPT_LOCKS..State::LOCK_TABLE).contains(&self.feature_level)
     }
 }
 

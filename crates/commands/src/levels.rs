@@ -166,5 +166,8 @@ levels! {
         /// A snapshot stores the functions that each library has registered, so loading it runs no Lua. Its settings have
         /// version 7.
         STORED_FUNCTIONS;
+        /// The library's [locks](decisions/0061-locks-outside-the-keyspace.md) are outside the keyspace. The entry that
+        /// raises the level moves them there from their hash.
+        LOCK_TABLE;
     }
 }

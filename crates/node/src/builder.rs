@@ -63,9 +63,8 @@ impl NodeBuilder {
         NodeOptions::new(data_dir, membership, peer_bind).into()
     }
 
-    /// Sets the shared secret that the nodes use to authenticate each other.
-    ///
-    /// Without a secret or peer TLS, every host that reaches the peer port can read and change all data.
+    /// Sets the shared secret that the nodes use to authenticate each other. It has at least 16 bytes. A node needs a secret
+    /// or peer TLS unless its peer port is on loopback.
     pub fn secret(mut self, secret: impl Into<Vec<u8>>) -> NodeBuilder {
         self.options.secret = Some(secret.into());
         self
@@ -103,11 +102,11 @@ impl NodeBuilder {
     /// before the data directory is touched.
     pub async fn start(self, components: Components) -> Result<Node, Error> {
         let reloads_tls = self.peer_tls.is_some();
-        let node = quorate_engine::Node::start(self.into_config(components)?).await?;
+        let node = Node::start_with(self.into_config(components)?).await?;
         if reloads_tls {
-            node.watch_peer_certificates();
+            node.engine.watch_peer_certificates();
         }
-        Ok(Node::new(node))
+        Ok(node)
     }
 
     /// Checks the settings, and loads the files of peer TLS.
@@ -126,7 +125,7 @@ impl NodeBuilder {
                 "peers: this node (node {number}) is not in the list; give every node the same complete list"
             )));
         }
-        let mut config = self.options.into_config(components);
+        let mut config = self.options.into_config(components)?;
         (config.settings, config.grows) = (self.settings, self.grows);
         if let Some(files) = self.peer_tls {
             config.tls = Some(load_peer_tls(files)?);
@@ -142,7 +141,7 @@ fn load_peer_tls(files: Files) -> Result<Arc<Peers>, Error> {
     })
 }
 
-fn invalid(problem: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+pub(crate) fn invalid(problem: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
     let source = Arc::new(io::Error::new(io::ErrorKind::InvalidInput, problem));
     Error::System { what: "invalid setting", source }
 }

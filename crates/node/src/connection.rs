@@ -18,6 +18,8 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::owner::Owner;
+
 /// The buffer of each direction, in place of a socket's.
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// How long the application may take, after its node has stopped, to read the replies that do not fit into the buffer.
@@ -50,11 +52,18 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// # Errors
 /// Reads and writes fail if the node's threads for connections could not be started.
 #[derive(Debug)]
-pub struct Connection(io::Result<DuplexStream>);
+pub struct Connection {
+    stream: io::Result<DuplexStream>,
+    _owner: Owner,
+}
 
 impl Connection {
+    pub(crate) fn new(stream: io::Result<DuplexStream>, owner: Owner) -> Connection {
+        Connection { stream, _owner: owner }
+    }
+
     fn stream(&mut self) -> io::Result<Pin<&mut DuplexStream>> {
-        match &mut self.0 {
+        match &mut self.stream {
             Ok(stream) => Ok(Pin::new(stream)),
             Err(error) => Err(io::Error::new(error.kind(), format!("cannot start a thread: {error}"))),
         }
@@ -108,15 +117,15 @@ impl Streams {
         Streams { threads, drain, tasks, has_listener, runtime: Mutex::default() }
     }
 
-    pub(crate) fn open(&self, node: &Node) -> Connection {
+    pub(crate) fn open(&self, node: &Node) -> io::Result<DuplexStream> {
         let (client, server) = tokio::io::duplex(BUFFER_BYTES_MAX);
         if self.drain.is_cancelled() || has_ended(&node.phase().borrow()) {
-            return Connection(Ok(client));
+            return Ok(client);
         }
-        Connection(self.runtime(node).map(|runtime| {
+        self.runtime(node).map(|runtime| {
             self.tasks.spawn_on(serve(node.clone(), server, self.drain.clone()), &runtime);
             client
-        }))
+        })
     }
 
     /// Lets all connections finish the requests that they have received, and then stops their node.

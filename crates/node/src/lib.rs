@@ -35,14 +35,35 @@
 //! # Ok(()) }
 //! ```
 //!
+//! A script, a scan and a pipeline are ordinary calls:
+//!
+//! ```no_run
+//! use futures_util::future::try_join_all;
+//!
+//! # async fn run(client: quorate::Client) -> Result<(), quorate::CallError> {
+//! let limit = "return redis.call('INCR', KEYS[1]) <= tonumber(ARGV[1])";
+//! let is_allowed: bool = client.call(("EVAL", limit, 1, "rate:ada", 100)).await?;
+//!
+//! let mut cursor = 0;
+//! loop {
+//!     let (next, keys): (u64, Vec<String>) = client.call(("SCAN", cursor, "MATCH", "cache:*")).await?;
+//!     // Concurrent calls of one client are pipelined.
+//!     try_join_all(keys.iter().map(|key| client.call::<()>(("EXPIRE", key, 60)))).await?;
+//!     cursor = next;
+//!     if cursor == 0 {
+//!         break;
+//!     }
+//! }
+//! # Ok(()) }
+//! ```
+//!
 //! Blocking commands deliver at least once: if a node fails just after a reply, another consumer may get the same element.
 //!
-//! A client is one connection, so a blocking command such as `BLPOP` delays its other calls. Clones are cheap, and each is a
-//! new connection. After an error, [`CallError::kind`] says whether to retry.
+//! Tasks can share a client, or have cheap clones of it. After an error, [`CallError::kind`] says whether to retry.
 //!
 //! # Use transactions
-//! [`Client::atomic`] runs commands as one transaction. If the writes depend on what you have read, use
-//! [`Client::optimistic`].
+//! [`Client::atomic`] runs commands as one transaction: a tuple of them, or a `Vec` of [`Command`]. If the writes depend on
+//! what you have read, use [`Client::optimistic`].
 //!
 //! ```no_run
 //! # async fn run(client: quorate::Client) -> Result<(), quorate::CallError> {
@@ -80,7 +101,7 @@
 //!
 //! # Test
 //! [`testing::cluster`] starts temporary nodes, which stop when they are dropped. A test can advance their time, and crash
-//! their leader.
+//! and restart them.
 //!
 //! # Features
 //! - `testing` enables the module [`testing`]. Put it in `[dev-dependencies]`.
@@ -96,6 +117,7 @@ mod connection;
 mod node;
 mod open;
 mod options;
+mod owner;
 #[cfg(feature = "server")]
 mod server;
 // rustdoc shows it in any case, because an application cannot document the features of its dev-dependencies.
@@ -117,8 +139,8 @@ pub use quorate_storage::LogEngineKind;
 
 pub use self::builder::NodeBuilder;
 pub use self::client::{
-    CallError, CallErrorKind, Client, ClientError, FromReply, Json, Lock, Message, Subscription,
-    SubscriptionError, ToArgs, ToCommands, Watch,
+    CallError, CallErrorKind, Client, Command, FromReply, Json, Lock, Message, Subscription, ToArgs,
+    ToCommands, Watch,
 };
 pub use self::connection::Connection;
 pub use self::node::Node;

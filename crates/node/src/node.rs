@@ -5,20 +5,24 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 
+use quorate_engine::NodeConfig;
 use tokio::sync::watch;
 
 use crate::admin::{Backup, Call, ClusterStatus, Done, Durability, NodeReport, Refusal};
 use crate::backup::{BackupFile, BackupStream};
 use crate::client::LockQueues;
 use crate::connection::{Connection, Streams};
+use crate::owner::{self, Owner};
 use crate::{Client, Components, Error, NodeId, NodeOptions, NotReady, Phase};
 
 /// A handle to a running cluster member. Clones are cheap and refer to the same node.
 ///
-/// Dropping the handles does not stop the node: call [`Node::stop`]. Its threads and memory are freed once it has stopped
-/// and its handles and clients are dropped.
+/// The node stops gracefully in the background once its handles, clients, locks, watches, subscriptions and connections
+/// are all dropped. A new node in the same directory waits for that, but the end of the process does not: call
+/// [`Node::stop`] before it. A stopped node's threads and memory are freed with its last handle or client.
 ///
 /// # Cancellation
 /// The node runs on its own threads. After its first poll, a call continues there even if it is not polled again. Dropping
@@ -36,9 +40,11 @@ use crate::{Client, Components, Error, NodeId, NodeOptions, NotReady, Phase};
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
+#[must_use = "dropping a node stops it"]
 pub struct Node {
     pub(crate) engine: quorate_engine::Node,
     pub(crate) frontends: Arc<Frontends>,
+    pub(crate) owner: Owner,
 }
 
 /// What the library runs around the engine's node.
@@ -48,6 +54,28 @@ pub(crate) struct Frontends {
     pub(crate) lock_queues: Arc<LockQueues>,
     #[cfg(feature = "server")]
     pub(crate) server: Option<crate::server::Control>,
+}
+
+impl Frontends {
+    /// Stops the node gracefully, with its server if it has one.
+    pub(crate) async fn stop(&self, engine: &quorate_engine::Node) {
+        #[cfg(feature = "server")]
+        if let Some(server) = &self.server {
+            // `Server::stopped` reports a failure.
+            return drop(server.stop().await);
+        }
+        self.streams.stop_with(engine).await;
+    }
+
+    /// Waits until the node has released its data directory.
+    pub(crate) async fn stopped(&self, engine: &quorate_engine::Node) {
+        #[cfg(feature = "server")]
+        if let Some(server) = &self.server {
+            return drop(server.stopped().await);
+        }
+        // The sender lives as long as the node.
+        let _ = engine.phase().wait_for(|phase| matches!(phase, Phase::Stopped)).await;
+    }
 }
 
 impl fmt::Debug for Node {
@@ -62,26 +90,35 @@ impl fmt::Debug for Node {
 }
 
 impl Node {
-    pub(crate) fn new(engine: quorate_engine::Node) -> Node {
-        Node { engine, frontends: Arc::default() }
+    pub(crate) fn new(engine: quorate_engine::Node, frontends: Frontends, data_dir: &Path) -> Node {
+        let frontends = Arc::new(frontends);
+        Node { owner: Owner::new(&engine, &frontends, data_dir), engine, frontends }
+    }
+
+    pub(crate) async fn start_with(config: NodeConfig) -> Result<Node, Error> {
+        let data_dir = config.data_dir.clone();
+        owner::until_released(&data_dir).await;
+        Ok(Node::new(quorate_engine::Node::start(config).await?, Frontends::default(), &data_dir))
     }
 
     /// Starts a node and returns once its peer port is bound. The node then forms or joins its cluster in the
     /// background; use [`Node::serving`] to wait for that.
     ///
     /// # Errors
-    /// The peer port cannot be bound, or the data directory cannot be opened.
+    /// The peer port cannot be bound, or the data directory cannot be opened. A secret is shorter than 16 bytes, or other
+    /// hosts can reach the peer port and there is neither a secret nor peer TLS.
     pub async fn start(options: NodeOptions, components: Components) -> Result<Node, Error> {
-        quorate_engine::Node::start(options.into_config(components)).await.map(Node::new)
+        Node::start_with(options.into_config(components)?).await
     }
 
-    /// Waits until the node serves clients. A member that finds no quorum stops waiting after `hold-max`, and this call
-    /// succeeds then too: [`Node::readiness`] shows the difference.
+    /// Waits until the node serves clients: it is [ready](Node::readiness), apart from a full disk, and has just reached a
+    /// quorum. Without a quorum, it waits until enough other nodes have started. To limit that, put a timeout around the
+    /// call; [`Node::readiness`] then has the cause.
     ///
     /// # Errors
-    /// The node failed, or was stopped. A stop is reported as [`Error::System`] with the kind `Interrupted`.
+    /// The node failed, or was stopped, removed or fenced. A stop is reported as [`Error::System`] with the kind `Interrupted`.
     pub async fn serving(&self) -> Result<(), Error> {
-        let serving = self.engine.serving().await;
+        let serving = self.engine.run_attached(|node| async move { node.until_usable().await }).await;
         // A server stops its failed node, whose phase then no longer has the cause.
         #[cfg(feature = "server")]
         if let Some(server) =
@@ -94,7 +131,7 @@ impl Node {
 
     /// Opens an in-memory connection, for a Redis client library. If the node has stopped, it is already closed.
     pub fn connect(&self) -> Connection {
-        self.frontends.streams.open(&self.engine)
+        Connection::new(self.frontends.streams.open(&self.engine), self.owner.clone())
     }
 
     /// Returns an in-process client of this node.
@@ -227,14 +264,9 @@ impl Node {
     /// requests, and closes the log. Writes that are submitted by then get up to 5 s more, and later ones are rejected.
     /// A node of `serve` stops with its whole server. It completes even if the future is dropped.
     ///
-    /// Once it returns, the data directory can be opened again. Drop locks and the futures of [`Client::lead`] first, or they
-    /// stay held for their TTL.
+    /// Once it returns, the data directory can be opened again. It cancels the tasks of [`Client::lead`], and releases their
+    /// locks. Drop other locks first, or they stay held for their TTL.
     pub async fn stop(&self) {
-        #[cfg(feature = "server")]
-        if let Some(server) = &self.frontends.server {
-            // `Server::stopped` reports a failure.
-            return drop(server.stop().await);
-        }
-        self.frontends.streams.stop_with(&self.engine).await;
+        self.frontends.stop(&self.engine).await;
     }
 }

@@ -1,7 +1,6 @@
 //! [`Node::open`]: a single-node cluster in one call.
 
 use std::io;
-use std::mem::DropGuard;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -33,12 +32,8 @@ impl Node {
             .secret(secret)
             .segment_bytes(SEGMENT_BYTES)
             .growing();
-        let node = DropGuard::new(builder.start(Components::real()).await?, |node| {
-            drop(node.engine.run_detached(|node| async move { node.stop().await }));
-        });
-        let serves_alone = node.serves_alone().await;
-        let node = DropGuard::dismiss(node);
-        let error = match serves_alone {
+        let node = builder.start(Components::real()).await?;
+        let error = match node.serves_alone().await {
             Ok(true) => return Ok(node),
             Ok(false) => {
                 let problem = format!(
@@ -63,8 +58,12 @@ impl Node {
         if is_rejoining() {
             return Ok(false);
         }
-        self.serving().await?;
-        Ok(self.status().await.nodes.len() == 1)
+        // Unlike `Node::serving`, this does not wait for a quorum.
+        self.engine.serving().await?;
+        if self.status().await.nodes.len() != 1 {
+            return Ok(false);
+        }
+        self.serving().await.map(|()| true)
     }
 }
 

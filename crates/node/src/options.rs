@@ -10,7 +10,8 @@ use quorate_commands::Settings;
 use quorate_engine::NodeConfig;
 
 use crate::admin::Addresses;
-use crate::{FirstPassword, Limits, LogEngineKind, Membership, ReadMode, Secrets};
+use crate::builder::invalid;
+use crate::{Error, FirstPassword, Limits, LogEngineKind, Membership, ReadMode, Secrets};
 
 /// The settings of a node. Start from [`NodeOptions::new`] and change individual fields.
 ///
@@ -34,7 +35,7 @@ pub struct NodeOptions {
     pub bind_outgoing: Option<IpAddr>,
     /// The addresses advertised to peers and clients.
     pub announce: Addresses,
-    /// The shared secret that the nodes use to authenticate each other.
+    /// The shared secret that the nodes use to authenticate each other, of at least 16 bytes.
     pub secret: Option<Vec<u8>>,
     /// Additional secrets, which can be replaced at runtime. During credential rotation, keep both the old and the
     /// new secret until every node has the new one.
@@ -108,14 +109,14 @@ macro_rules! conversions {
             }
 
             /// Returns the configuration of an embedded node.
-            pub(crate) fn into_config(self, Components { tls }: Components) -> NodeConfig {
+            pub(crate) fn into_config(self, Components { tls }: Components) -> Result<NodeConfig, Error> {
                 let NodeOptions { $($field,)+ secret, settings: node_settings } = self;
                 let defaults = NodeConfig::new("", Membership::Join { through: Vec::new(), number: None }, "");
                 let config = NodeConfig { $($field,)+ node_settings, tls, is_embedded: true, ..defaults };
                 if let Some(secret) = secret {
-                    config.secrets.add(secret);
+                    config.secrets.add(secret).map_err(|error| invalid(format!("secret: {error}")))?;
                 }
-                config.with_connectable_address()
+                Ok(config.with_connectable_address())
             }
         }
     };

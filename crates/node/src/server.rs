@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::connection::Streams;
 use crate::node::Frontends;
-use crate::{Error, Node};
+use crate::{Error, Node, owner};
 
 /// Starts a node with everything that `quorate serve` runs around it: the Redis and Sentinel ports, the admin API with
 /// metrics, the doctor and the console, and continuous backup. Requires the feature `server`.
@@ -72,8 +72,10 @@ pub async fn serve(settings: &str) -> Result<Server, ServeError> {
     Ok(server)
 }
 
-/// A handle to the server that [`serve`] has started. Clones are cheap. Dropping them does not stop the server.
+/// A handle to the server that [`serve`] has started. Clones are cheap. Like a [`Node`], the server stops once its handles,
+/// those of its node and its in-process clients are all dropped.
 #[derive(Clone)]
+#[must_use = "dropping a server stops it"]
 pub struct Server {
     node: Node,
     addresses: BoundAddresses,
@@ -187,6 +189,8 @@ fn run(settings: &str, control: Control, announce: mpsc::Sender<Server>) -> Resu
     loaded.derive_defaults();
     let (threads, shutdown) = (loaded.options.threads, control.shutdown.clone());
     let runtime = quorate_server::runtime(threads).map_err(Cause::Thread)?;
+    let data_dir = loaded.options.data_dir.clone();
+    runtime.block_on(owner::until_released(&data_dir));
 
     let running = Arc::new(OnceLock::new());
     let started = Arc::clone(&running);
@@ -194,7 +198,7 @@ fn run(settings: &str, control: Control, announce: mpsc::Sender<Server>) -> Resu
         started.get_or_init(|| node.clone());
         let streams = Streams::new(threads, drain, streams, has_listener);
         let frontends = Frontends { streams, lock_queues: Arc::default(), server: Some(control.clone()) };
-        let node = Node { engine: node, frontends: Arc::new(frontends) };
+        let node = Node::new(node, frontends, &data_dir);
         // A dropped call has already requested the shutdown.
         let _ = announce.try_send(Server { node, addresses, control: control.clone() });
     };

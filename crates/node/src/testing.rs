@@ -22,14 +22,17 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_engine::clock::{SystemClock, WallClock};
+use quorate_engine::{NodeConfig, level};
 use quorate_keyspace::Millis;
+use tokio::net::TcpSocket;
 
 use crate::admin::Call;
 use crate::open::{SEGMENT_BYTES, random_secret};
@@ -57,14 +60,20 @@ pub async fn cluster(nodes: u32) -> Cluster {
         }
     };
     cluster.leader().await;
+    // Until the level has risen, locks are those of the previous release.
+    let is_current = async || (cluster.node().status().await.feature_level == level::LEVEL).then_some(());
+    cluster.until("the cluster has its feature level", is_current).await;
     cluster
 }
 
 /// The nodes of [`cluster`]. Dropping it stops them, and deletes their data.
-#[derive(Debug)]
 #[must_use = "dropping a cluster stops its nodes"]
 pub struct Cluster {
     nodes: Vec<Node>,
+    /// Keeps other processes from taking the port of a crashed node, by its index.
+    ports: Mutex<BTreeMap<usize, TcpSocket>>,
+    peers: BTreeMap<u32, String>,
+    secret: [u8; 32],
     clock: Clock,
     directory: PathBuf,
 }
@@ -75,19 +84,21 @@ impl Cluster {
         &self.nodes[0]
     }
 
-    /// Returns all nodes, including those that have crashed.
+    /// Returns all nodes, including those that have crashed. [`Cluster::crash`] and [`Cluster::restart`] take an index into
+    /// them.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
     /// Lets time pass for the nodes, as if their hosts had slept. Keys expire, and blocked commands time out. A held
     /// [`Lock`](crate::Lock) is lost if that is most of its TTL, so a task of [`Client::lead`](crate::Client::lead) starts
-    /// again. The application's own timers do not move.
+    /// again, and the waiters for an expired lock wake up. The application's own timers do not move.
     ///
     /// # Panics
     /// If the cluster has no quorum.
     pub async fn advance(&self, duration: Duration) {
-        let before = self.log_time(self.node()).await;
+        assert!(self.has_majority(), "cannot advance the time: no majority of the nodes is running");
+        let before = self.log_time(self.leader().await).await;
         self.clock.0.fetch_add(u64::try_from(duration.as_micros()).expect("less than 500,000 years"), SeqCst);
         let due = before + duration.as_millis() as i64;
         for node in self.running() {
@@ -115,9 +126,34 @@ impl Cluster {
             other => Some(other),
         };
         let leader = self.until("another node leads", other).await;
-        leader.engine.run_detached(|node| async move { node.kill().await }).await;
-        self.leader().await;
+        self.crash(self.nodes.element_offset(leader).expect("it is one of the nodes")).await;
         leader
+    }
+
+    /// Stops the node at this index of [`Cluster::nodes`] without a graceful shutdown. If a majority is left, waits until it
+    /// has a leader.
+    ///
+    /// # Panics
+    /// If there is no such node.
+    pub async fn crash(&self, index: usize) {
+        let node = &self.nodes[index];
+        node.engine.run_detached(|node| async move { node.kill().await }).await;
+        self.ports.lock().extend(reserve(node.peer_addr()).ok().map(|socket| (index, socket)));
+        self.settle().await;
+    }
+
+    /// Starts the node at this index again with its data, after a graceful stop if it still runs. If a majority runs then,
+    /// waits until all running nodes are ready. Returns the new node: the handles and clients of the old one stay stopped.
+    ///
+    /// # Panics
+    /// If there is no such node, or it cannot be started.
+    pub async fn restart(&mut self, index: usize) -> &Node {
+        self.nodes[index].stop().await;
+        self.ports.lock().remove(&index);
+        let started = async { Node::start_with(self.config(index)?).await }.await;
+        self.nodes[index] = started.unwrap_or_else(|error| panic!("cannot restart a test node: {error:?}"));
+        self.settle().await;
+        &self.nodes[index]
     }
 
     async fn start(count: u32) -> Result<Cluster, Error> {
@@ -127,22 +163,17 @@ impl Cluster {
         };
         let name = format!("quorate-test-{:016x}", u64::from_le_bytes(random_secret()?));
         let directory = std::env::temp_dir().join(name);
-        std::fs::create_dir(&directory).map_err(failed)?;
-        let mut cluster = Cluster { nodes: Vec::new(), clock: Clock::default(), directory };
         let sockets: io::Result<Vec<_>> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
         let sockets = sockets.map_err(failed)?;
         let address = |(number, socket): (u32, &TcpListener)| Ok((number, socket.local_addr()?.to_string()));
-        let peers: BTreeMap<u32, String> =
-            (1..).zip(&sockets).map(address).collect::<io::Result<_>>().map_err(failed)?;
-        let secret: [u8; 32] = random_secret()?;
-        for ((&number, address), socket) in peers.iter().zip(sockets) {
-            let membership = Membership::Static { number, peers: peers.clone() };
-            let builder = NodeBuilder::new(cluster.directory.join(number.to_string()), membership, address);
-            let mut config =
-                builder.secret(secret).segment_bytes(SEGMENT_BYTES).into_config(Components::real())?;
-            config.clock = Arc::new(cluster.clock.clone());
+        let peers = (1..).zip(&sockets).map(address).collect::<io::Result<_>>().map_err(failed)?;
+        let (secret, (nodes, ports, clock)) = (random_secret()?, Default::default());
+        std::fs::create_dir(&directory).map_err(failed)?;
+        let mut cluster = Cluster { nodes, ports, peers, secret, clock, directory };
+        for (index, socket) in sockets.into_iter().enumerate() {
+            let config = cluster.config(index)?;
             drop(socket);
-            cluster.nodes.push(Node::new(quorate_engine::Node::start(config).await?));
+            cluster.nodes.push(Node::start_with(config).await?);
         }
         for node in &cluster.nodes {
             node.serving().await?;
@@ -150,8 +181,28 @@ impl Cluster {
         Ok(cluster)
     }
 
+    fn config(&self, index: usize) -> Result<NodeConfig, Error> {
+        let (&number, address) = self.peers.iter().nth(index).expect("each node is a peer");
+        let membership = Membership::Static { number, peers: self.peers.clone() };
+        let builder = NodeBuilder::new(self.directory.join(number.to_string()), membership, address);
+        let mut config =
+            builder.secret(self.secret).segment_bytes(SEGMENT_BYTES).into_config(Components::real())?;
+        config.clock = Arc::new(self.clock.clone());
+        Ok(config)
+    }
+
     fn running(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().filter(|node| matches!(*node.phase().borrow(), Phase::Serving))
+        self.nodes.iter().filter(|node| matches!(*node.phase().borrow(), Phase::Starting(_) | Phase::Serving))
+    }
+
+    fn has_majority(&self) -> bool {
+        self.running().count() > self.nodes.len() / 2
+    }
+
+    async fn settle(&self) {
+        if self.has_majority() {
+            self.leader().await;
+        }
     }
 
     /// Waits until all running nodes are ready, and follow one of them.
@@ -178,6 +229,24 @@ impl Cluster {
             self.node().engine.run_attached(|_| async { tokio::time::sleep(POLL_INTERVAL).await }).await;
         }
     }
+}
+
+/// Omits the secret.
+impl std::fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cluster")
+            .field("nodes", &self.nodes)
+            .field("directory", &self.directory)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Binds a port without listening, so that connections to it are refused.
+fn reserve(address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket)
 }
 
 impl Drop for Cluster {

@@ -1,8 +1,12 @@
 //! Tests of what only the engine's node shows. `tests/` has those of the public API.
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use quorate_engine::{NodeConfig, level};
 use tempfile::TempDir;
 
 use crate::{Components, Membership, Node, NodeBuilder, ReadMode};
@@ -112,4 +116,53 @@ async fn a_stopped_node_frees_its_data() {
         };
         assert!(tokio::time::timeout(TIMEOUT, freed).await.is_ok(), "the node at {position} keeps its data");
     }
+}
+
+#[tokio::test]
+async fn locks_exclude_each_other_through_an_upgrade() {
+    let (dir, ports) = (TempDir::new().unwrap(), quorate_testkit::process::free_ports(3));
+    let peers = BTreeMap::from_iter((1..).zip(ports.iter().map(ToString::to_string)));
+    let start = async |number: u32, feature_level| {
+        let membership = Membership::Static { number, peers: peers.clone() };
+        let builder = NodeBuilder::new(dir.path().join(number.to_string()), membership, &peers[&number]);
+        let config = builder.segment_bytes(1 << 20).into_config(Components::real()).unwrap();
+        Node::start_with(NodeConfig { feature_level, ..config }).await.unwrap()
+    };
+    let nodes = [start(1, level::LEVEL).await, start(2, level::LEVEL).await, start(3, level::MIN).await];
+    for node in &nodes {
+        node.serving().await.unwrap();
+    }
+    let client = nodes[0].client();
+    let kept = client.lock("kept", 10 * TIMEOUT).await.unwrap();
+    // An application of the previous release holds this one.
+    let () =
+        client.call(("HSETEX", "quorate:locks", "EX", 3600, "FIELDS", 1, "lock:old", "id")).await.unwrap();
+    assert_eq!(client.call(("HEXISTS", "quorate:locks", "lock:kept")).await, Ok(true));
+
+    let (holders, token, rounds_at_level) = (Cell::new(0), Cell::new(kept.token()), Cell::new(0));
+    let contenders = join_all(nodes[..2].iter().cycle().take(4).map(async |node| {
+        while rounds_at_level.get() < 20 {
+            // Without a queue, so that attempts are on their way when the locks move.
+            let Some(lock) = node.client().try_lock("job", TIMEOUT).await.unwrap() else { continue };
+            assert!(holders.replace(1) == 0 && token.replace(lock.token()) < lock.token());
+            let (has_hash,): (bool,) = lock.atomic([("EXISTS", "quorate:locks")]).await.unwrap();
+            rounds_at_level.update(|rounds| rounds + u32::from(!has_hash));
+            holders.set(0);
+            lock.unlock().await.unwrap();
+        }
+    }));
+    let upgrade = async {
+        nodes[2].stop().await;
+        start(3, level::LEVEL).await
+    };
+    let (_, upgraded) =
+        tokio::time::timeout(TIMEOUT, async { tokio::join!(contenders, upgrade) }).await.unwrap();
+
+    let () = client.call("FLUSHALL").await.unwrap();
+    for name in ["kept", "old"] {
+        assert!(client.try_lock(name, TIMEOUT).await.unwrap().is_none(), "{name}");
+    }
+    assert_eq!(kept.atomic([("INCR", "n")]).await, Ok((1,)));
+    assert_eq!(kept.unlock().await, Ok(()));
+    join_all(nodes.iter().chain([&upgraded]).map(Node::stop)).await;
 }

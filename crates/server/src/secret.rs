@@ -10,7 +10,7 @@ use std::path::Path;
 use crate::ServeError;
 
 /// The shortest secret that is accepted, in bytes; shorter ones can be guessed over a network.
-pub const SECRET_BYTES_MIN: usize = 16;
+pub const SECRET_BYTES_MIN: usize = quorate_engine::Secrets::BYTES_MIN;
 /// The longest, so that a wrong path does not read a disk into memory.
 pub const SECRET_BYTES_MAX: usize = 4096;
 

@@ -187,7 +187,11 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     if let Some(path) = options.secret_file.clone() {
         let nodes = shared.clone();
         let bytes = |secret: &Secret| secret.expose().as_bytes().to_vec();
-        let on_change = Box::new(move |known: &[Secret]| nodes.set(known.iter().map(bytes)));
+        let on_change = Box::new(move |known: &[Secret]| {
+            nodes
+                .set(known.iter().map(bytes))
+                .expect("a secret file has at least one secret, and no short one");
+        });
         secret_files.push(SecretFile::open("secret-file", path, on_change)?);
     }
     warn_of_readable_secrets(&options);

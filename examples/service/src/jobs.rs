@@ -68,6 +68,6 @@ pub async fn next(client: &Client) -> Result<Option<Entry>, CallError> {
     }
     let read =
         ("XREADGROUP", "GROUP", GROUP, CONSUMER, "COUNT", 1, "BLOCK", JOB_TIMEOUT_MS, "STREAMS", QUEUE, ">");
-    let new: Option<HashMap<String, Vec<Entry>>> = client.call(read).await?;
-    Ok(new.and_then(|mut streams| streams.remove(QUEUE)?.pop()))
+    let mut new: HashMap<String, Vec<Entry>> = client.call(read).await?;
+    Ok(new.remove(QUEUE).and_then(|mut entries| entries.pop()))
 }

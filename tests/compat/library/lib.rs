@@ -18,7 +18,7 @@ fn example_1() {
 // crates/engine/src/node/client/lock.rs
 fn example_2() {
     async fn send_invoices(token: u64) {}
-    async fn run(client: quorate::Client) -> Result<(), quorate::ClientError> {
+    async fn run(client: quorate::Client) -> Result<(), quorate::CallError> {
         let lock = client.lock("invoices", std::time::Duration::from_secs(10)).await?;
         tokio::select! {
             biased;

@@ -16,7 +16,7 @@
 //! position.
 
 mod block;
-mod codec;
+pub(crate) mod codec;
 pub(crate) mod deliveries;
 mod popped;
 mod unblock;

@@ -202,18 +202,17 @@ fn a_lowered_limit_is_reached_in_slices() {
 }
 
 #[test]
-fn no_policy_evicts_the_locks_of_the_library() {
+fn no_policy_evicts_the_hash_of_the_locks_while_it_is_in_use() {
     let policies = ["allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-ttl"];
-    for (policy, level) in
-        policies.into_iter().flat_map(|policy| [(policy, State::KEPT_LOCKS - 1), (policy, u32::MAX)])
-    {
+    let levels = [State::KEPT_LOCKS - 1, State::KEPT_LOCKS, State::LOCK_TABLE];
+    for (policy, level) in policies.into_iter().flat_map(|policy| levels.map(|level| (policy, level))) {
         let mut node = Node { feature_level: level, ..node(policy) };
         node.run("HSET quorate:locks token 1");
         node.run("EXPIRE quorate:locks 5000");
         node.run("SETEX other 10000 x");
         node.limit_data(1);
         let evicted = node.run("SETEX new 10000 x");
-        let is_kept = level >= State::KEPT_LOCKS;
+        let is_kept = level == State::KEPT_LOCKS;
         assert_eq!((node.has("quorate:locks"), evicted.is_full), (is_kept, is_kept), "{policy} at {level}");
         assert!(!node.has("other"), "{policy} at {level}");
     }

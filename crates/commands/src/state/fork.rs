@@ -26,6 +26,7 @@ impl State {
             subscriptions: self.subscriptions.clone(),
             waiters: self.waiters.clone(),
             deliveries: self.deliveries.clone(),
+            locks: self.locks.clone(),
             ..*self
         })
     }

@@ -3,7 +3,7 @@
 //! Numbers are little-endian. Storage frames and checksums each block, and keeps their order.
 //!
 //! ```text
-//! snapshot := header settings* users* scripts* waiters* subscriptions* deliveries* keyspace
+//! snapshot := header settings* users* scripts* waiters* subscriptions* deliveries* locks* keyspace
 //! header   := 0x41 "QSTA" version:u16 clock:i64     clock in milliseconds since the Unix epoch
 //!             time:i64                              from version 6: the last TIME in the log, in microseconds
 //! settings := 0x42 ( name_bytes:u8 name value_bytes:u16 value )*
@@ -16,6 +16,7 @@
 //! subscriptions := 0x45 ( kind:u8 node:u64 count:u32 name_bytes:u16 name )*
 //!                                                   kind 0: a channel, 1: a pattern, 2: a shard channel
 //! deliveries := 0x47 bytes                          concatenated: see blocking/deliveries.rs; from version 2
+//! locks    := 0x48 bytes                            concatenated: see locks/table.rs; from version 7
 //! users    := 0x46 ( created_at:u64 name_bytes:u16 name rules:u16 ( rule_bytes:u16 rule )* )*
 //!                                                   sorted by name, including `default`. Rules are those of ACL LIST;
 //!                                                   a selector is one rule. Omitted if `default` is the only user
@@ -42,6 +43,7 @@ use super::subscriptions::{SUBSCRIPTION_BYTES_MAX, SubscriptionKind, Subscriptio
 use super::{REQUIREPASS, State, StateSnapshot};
 use crate::acl::{RULES_BYTES_MAX, RULES_MAX};
 use crate::blocking::{deliveries, waiters};
+use crate::locks::LockTable;
 use crate::scripting::runtime;
 use crate::settings::{Scope, TEXT_BYTES_MAX};
 use crate::{Settings, Users};
@@ -64,6 +66,7 @@ const WAITERS: u8 = 0x44;
 const SUBSCRIPTIONS: u8 = 0x45;
 const USERS: u8 = 0x46;
 const DELIVERIES: u8 = 0x47;
+const LOCKS: u8 = 0x48;
 const SCRIPT: u8 = 1;
 const LIBRARY_V1: u8 = 2;
 const LIBRARY_V2: u8 = 3;
@@ -113,6 +116,9 @@ pub enum DecodeError {
     /// Corrupt pending deliveries.
     #[error("cannot decode the pending deliveries in the snapshot")]
     Deliveries,
+    /// Corrupt locks.
+    #[error("cannot decode the locks in the snapshot")]
+    Locks,
     /// A corrupt keyspace.
     #[error("cannot decode the keyspace in the snapshot")]
     Keyspace(#[from] quorate_keyspace::Error),
@@ -220,6 +226,9 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     for part in deliveries::encode(&snapshot.deliveries).chunks(BLOCK_BYTES_FULL) {
         blocks.push([&[DELIVERIES], part].concat());
     }
+    for part in snapshot.locks.encode().chunks(BLOCK_BYTES_FULL) {
+        blocks.push([&[LOCKS], part].concat());
+    }
     blocks
 }
 
@@ -295,6 +304,7 @@ pub struct StateDecoder {
     registration: Option<Vec<u8>>,
     waiters: Vec<u8>,
     deliveries: Vec<u8>,
+    locks: Vec<u8>,
     keyspace: Decoder,
 }
 
@@ -322,6 +332,7 @@ impl StateDecoder {
             (Some(_), Some((&SUBSCRIPTIONS, rows))) => self.read_subscriptions(rows)?,
             (Some(_), Some((&WAITERS, part))) => self.waiters.extend_from_slice(part),
             (Some(_), Some((&DELIVERIES, part))) => self.deliveries.extend_from_slice(part),
+            (Some(_), Some((&LOCKS, part))) if self.version == VERSION => self.locks.extend_from_slice(part),
             (Some(_), _) => self.keyspace.push(block)?,
         }
         Ok(())
@@ -339,6 +350,7 @@ impl StateDecoder {
         let mut keyspace: Keyspace = self.keyspace.finish()?;
         let waiters = waiters::decode(&self.waiters, &mut keyspace, clock).ok_or(DecodeError::Waiters)?;
         let deliveries = deliveries::decode(&self.deliveries).ok_or(DecodeError::Deliveries)?;
+        let locks = LockTable::decode(&self.locks).ok_or(DecodeError::Locks)?;
         let StateDecoder { settings, scripts, users, subscriptions, .. } = self;
         let users = users.unwrap_or_else(|| implied_users(&settings));
         // The highest that writes this version again. The caller knows the exact one.
@@ -351,6 +363,7 @@ impl StateDecoder {
             subscriptions,
             waiters,
             deliveries,
+            locks,
             clock,
             time_micros: self.time_micros,
             feature_level,

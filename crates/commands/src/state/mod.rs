@@ -21,12 +21,13 @@ use self::subscriptions::Subscriptions;
 use crate::blocking::deliveries::DeliveryItem;
 use crate::blocking::waiters::QueuedWaiter;
 use crate::blocking::{PendingDeliveries, Waiters};
+use crate::locks::LockTable;
 use crate::settings::{SettingId, check_level};
 use crate::{Error, MemoryCeiling, Settings, Users};
 
 const REQUIREPASS: SettingId = SettingId::of("requirepass");
 
-/// Keyspace, settings, scripts, users, subscriptions, blocked clients, pending deliveries and clock.
+/// Keyspace, settings, scripts, users, subscriptions, blocked clients, pending deliveries, locks and clock.
 #[derive(Debug)]
 pub struct State {
     /// The databases.
@@ -43,6 +44,8 @@ pub struct State {
     pub waiters: Waiters,
     /// The pending deliveries of blocking commands.
     pub deliveries: PendingDeliveries,
+    /// The library's locks.
+    pub(crate) locks: LockTable,
     /// The cluster time of the last batch.
     pub clock: Millis,
     /// The last time that a script or transaction has taken, or 0: see [`crate::time`].
@@ -69,6 +72,7 @@ impl State {
             subscriptions: Subscriptions::default(),
             waiters: Waiters::default(),
             deliveries: PendingDeliveries::default(),
+            locks: LockTable::default(),
             clock: Millis::default(),
             time_micros: 0,
             feature_level: u32::MAX,
@@ -114,9 +118,9 @@ impl State {
         assert!(set.is_ok(), "restoring the previous password cannot fail: {set:?}");
     }
 
-    /// Returns the memory that counts towards the limit: data, pending deliveries and [`State::BASE_BYTES`].
+    /// Returns the memory that counts towards the limit: data, pending deliveries, locks and [`State::BASE_BYTES`].
     pub fn used_bytes(&self) -> usize {
-        State::BASE_BYTES + self.keyspace.memory_bytes() + self.deliveries.bytes()
+        State::BASE_BYTES + self.keyspace.memory_bytes() + self.deliveries.bytes() + self.locks.bytes()
     }
 
     /// Takes a copy-on-write snapshot in constant time. Drop it outside the apply task.
@@ -129,6 +133,7 @@ impl State {
             subscriptions: self.subscriptions.clone(),
             waiters: self.waiters.capture(),
             deliveries: self.deliveries.capture(),
+            locks: self.locks.clone(),
             clock: self.clock,
             time_micros: self.time_micros,
             feature_level: self.feature_level,
@@ -168,6 +173,7 @@ pub struct StateSnapshot {
     subscriptions: Subscriptions,
     waiters: CowTree<QueuedWaiter>,
     deliveries: CowTree<DeliveryItem>,
+    locks: LockTable,
     clock: Millis,
     time_micros: i64,
     /// It selects the version of the format.

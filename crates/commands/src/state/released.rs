@@ -126,6 +126,19 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
 }
 
 #[test]
+fn locks_match_the_released_format() {
+    let mut state = State::new(Seed([3; 16]));
+    state.add_sample_locks();
+    let written =
+        Vec::from_iter(["clock", "locks", "their-end"].into_iter().zip(head_blocks(&state.capture())));
+    let mut kept = kept::check("fixtures/v7/locks.txt", &written);
+    kept.extend(state.keyspace.capture().encode());
+    let read = State::decode(&kept).expect("the released format");
+    assert_eq!((read.lock_holder(b"job"), read.digest()), (Some(&b"holder"[..]), state.digest()));
+    assert_eq!(read.used_bytes(), state.used_bytes());
+}
+
+#[test]
 fn only_a_snapshot_without_registrations_runs_its_libraries() {
     let mut state = sample();
     let mut library = state.scripts.libraries().next().expect("a library").clone();

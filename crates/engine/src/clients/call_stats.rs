@@ -21,7 +21,6 @@ use super::context::ServerContext;
 use super::latency;
 use super::notifications::monitors::{self, Issuer};
 use super::notifications::tracking::{TrackedRead, read_keys};
-use super::partial_scripts::is_raised;
 use super::registry::ConnectedClient;
 use super::stats::{StatsIndex, Unsettled};
 use crate::metrics::{IncidentKind, Outcomes};
@@ -148,8 +147,7 @@ impl<'a> CallContext<'a> {
         let has_script_written = self.has_script_written.take();
         let Some(client) = &self.client else { return };
         if has_script_written && let Some(error) = error_text(reply) {
-            let is_aborted = self.obstacle.get() == Some(Outcomes::SCRIPT_ABORTED);
-            client.partial_scripts.record(error, is_aborted || is_raised(error));
+            client.partial_scripts.record(error);
         }
         let now = Instant::now();
         let took = now.saturating_duration_since(self.last_end.replace(now));

@@ -65,10 +65,12 @@ impl ServerContext {
                     !next.may_listen(name, kind == SubscriptionKind::Pattern)
                 })
             };
+            let gone = User::gone(user.name());
             for client in self.clients.all() {
                 let own = client.user();
                 let is_theirs = own.name() == user.name() && own.born() == user.born();
-                match next {
+                // An in-process caller has no connection to close.
+                match next.map(Arc::as_ref).or(client.is_direct_caller().then_some(&gone)) {
                     _ if !is_theirs => {}
                     Some(next)
                         if next.listens_to_all_of(user) || !has_forbidden_subscription(&client, next) =>

@@ -165,7 +165,7 @@ pub(crate) enum Class {
 }
 
 /// The names that a client has set.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Names {
     /// `CLIENT SETNAME`.
     pub name: String,

@@ -183,6 +183,7 @@ impl Backend for Node {
     }
 
     fn dismiss(&self) {
+        self.inner.tasks.leave();
         self.inner.common.blocked.dismiss();
     }
 

@@ -3,16 +3,50 @@
 //! An application may stop polling a future, block its thread, or shut its runtime down. So a call that holds a lock or
 //! opens a peer connection must not run on the application's task.
 
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Node;
 use crate::host::clock::SharedClock;
-use crate::session::Backend as _;
+use crate::parts::{Error, Phase, Stage};
+use crate::replication::health::NotReady;
+use crate::session::{Backend as _, Caller, ReadMode};
+
+const READINESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Node {
+    /// Waits until the node is ready, and a quorum has just confirmed a read. A full disk is no obstacle, because only the
+    /// caller's deletions may free it. It must run on the node's runtime.
+    ///
+    /// # Errors
+    /// The node has ended, or was removed.
+    pub async fn until_usable(&self) -> Result<(), Error> {
+        let is_ready =
+            || matches!(self.readiness(), Ok(()) | Err(NotReady::DiskFull | NotReady::QuorumDiskFull));
+        loop {
+            if matches!(self.stage(), Stage::Ended | Stage::Removed) {
+                let suspension = match &*self.phase().borrow() {
+                    Phase::Starting(why) => Some(io::Error::other(why.clone())),
+                    _ => None,
+                };
+                return match suspension {
+                    Some(why) => Err(Error::system("the node cannot serve", why)),
+                    None => self.serving().await,
+                };
+            }
+            if is_ready() && self.confirm_read(ReadMode::Index, Caller::InProcess).await.is_ok() && is_ready()
+            {
+                return Ok(());
+            }
+            tokio::time::sleep(READINESS_POLL_INTERVAL).await;
+        }
+    }
+
     /// Runs work that continues while the returned future is not polled, and is cancelled when it is dropped.
     pub async fn run_attached<F>(&self, work: impl FnOnce(Node) -> F) -> F::Output
     where
@@ -51,6 +85,22 @@ impl Node {
     /// Spawns a write that a graceful shutdown waits for briefly.
     pub fn spawn_before_stop(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.inner.tasks.spawn_before_stop(work);
+    }
+
+    /// Makes a graceful shutdown wait briefly after [`Node::leave_signal`], until the token is dropped.
+    pub fn delay_stop(&self) -> TaskTrackerToken {
+        self.inner.tasks.delay_stop()
+    }
+
+    /// Returns a token that is cancelled once the node is certain to stop, and with [`Node::stop_signal`] at the latest. The
+    /// caller must not cancel it.
+    pub fn leave_signal(&self) -> &CancellationToken {
+        self.inner.tasks.leave_signal()
+    }
+
+    /// Returns whether the node is stopping, has ended or was removed.
+    pub fn has_left(&self) -> bool {
+        self.leave_signal().is_cancelled() || matches!(self.stage(), Stage::Ended | Stage::Removed)
     }
 
     /// Returns a token that is cancelled when the node stops, fails or is removed. The caller must not cancel it.

@@ -12,7 +12,7 @@ use quorate_resp::{Request, Value};
 use super::Node;
 use crate::parts::Stage;
 use crate::requests::coalesce;
-use crate::session::{Backend, Flow, LOADING, ReadMode, Session};
+use crate::session::{Backend, Flow, LOADING, Profile, ReadMode, Session};
 
 /// Replaces `-LOADING`, which promises a network client that its server will be back.
 pub const STOPPED: &str = "CLUSTERDOWN The node has stopped; the command was not executed";
@@ -46,15 +46,13 @@ impl Node {
     fn execute_request(&self, request: Request) -> BoxFuture<'_, Result<Value, ExecuteError>> {
         Box::pin(async move {
             let (node, read_mode) = (Arc::new(self.clone()), self.linearizable_read_mode());
-            let mut session = self.on_own_clock(|| Session::in_process(node, read_mode));
+            let mut session = self.on_own_clock(|| Session::in_process(node, Profile::new(read_mode)));
             let mut output = BytesMut::new();
             // The session ends here in any case.
             let _ = session.execute_all(&mut [request].into(), &mut output).await;
             session.client().note_written(self);
             match Value::decode(&mut output) {
-                Ok(Some(Value::Error(text))) => {
-                    Err(ExecuteError::Reply(String::from_utf8_lossy(&self.error_text(text)).into_owned()))
-                }
+                Ok(Some(Value::Error(text))) => Err(self.execute_error(text)),
                 Ok(Some(reply)) => Ok(reply),
                 Ok(None) | Err(_) => Err(ExecuteError::Unknown),
             }
@@ -67,6 +65,10 @@ impl Node {
             ReadMode::Local => ReadMode::Index,
             linearizable => linearizable,
         }
+    }
+
+    pub(super) fn execute_error(&self, text: Bytes) -> ExecuteError {
+        ExecuteError::Reply(String::from_utf8_lossy(&self.error_text(text)).into_owned())
     }
 
     /// Returns the text of an error reply for a caller in this process.

@@ -9,6 +9,7 @@ pub(crate) mod formats;
 mod handle;
 pub(crate) mod in_process;
 mod inner;
+mod locks;
 mod log_access;
 mod monitoring;
 #[cfg(test)]

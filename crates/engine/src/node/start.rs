@@ -1,6 +1,7 @@
 //! The steps of a node's start, in order: the peer port, the data directory, Raft, the cluster, and catching up.
 
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -181,7 +182,7 @@ impl Inner {
 }
 
 /// Binds the peer port, on Raft's runtime.
-async fn listen_for_peers(config: &NodeConfig, tasks: &Tasks) -> Result<Transport, Unbound> {
+async fn listen_for_peers(config: &NodeConfig, tasks: &Tasks) -> Result<Transport, Error> {
     let (address, net) = (config.peer_bind.clone(), config.net.clone());
     let options = TransportOptions {
         critical_tasks: tasks.critical().clone(),
@@ -191,20 +192,20 @@ async fn listen_for_peers(config: &NodeConfig, tasks: &Tasks) -> Result<Transpor
         frame_bytes_max: config.limits.group_bytes_max + FRAME_OVERHEAD_BYTES,
         ..TransportOptions::default()
     };
-    // The server rejects these settings. Applications of earlier releases must keep starting.
+    // The server has rejected these settings already, in its own terms.
     if config.is_embedded && binding::is_public(&address) && !options.authenticates_peers() {
-        tracing::warn!(
-            address,
-            "the peer port is reachable from other hosts without authentication, so they can read and change all \
-             data; set a secret or peer TLS"
+        let problem = format!(
+            "secret: the peer port {address} is reachable from other hosts, so the nodes must authenticate each other; \
+             set a secret or peer TLS"
         );
+        return Err(Error::system("invalid setting", io::Error::new(io::ErrorKind::InvalidInput, problem)));
     }
     let bound = tasks.spawn_detached(async move {
         let listeners = binding::for_peers(&net, &address).await?;
         Transport::serve(net, listeners, options).map_err(|source| Unbound { address, source })
     });
     let ended = |error: JoinError| Unbound { address: config.peer_bind.clone(), source: error.into() };
-    bound.await.map_err(ended)?
+    Ok(bound.await.map_err(ended)??)
 }
 
 /// Marks the data directory as in use until a graceful shutdown, so that the next start can report where a run died.

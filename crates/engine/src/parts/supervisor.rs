@@ -22,7 +22,7 @@ use crate::session::ServerContext;
 /// How long a graceful shutdown waits for the submitted writes once it takes no further ones. With the default `drain-max`,
 /// it still ends well within the 30 s that the packaged supervisors allow.
 const LAST_WRITES_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a graceful shutdown waits for the releases of dropped locks.
+/// How long a graceful shutdown waits for the library to cancel its tasks and to release their locks.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -106,7 +106,8 @@ impl Supervisor {
             // Its Raft has stopped, so it has no leadership to transfer and no requests to finish.
             return self.shut_down().await;
         }
-        // Locks that were dropped before would otherwise stay held for their TTL.
+        self.tasks.leave();
+        // The locks would otherwise stay held for their TTL.
         let _ = tokio::time::timeout(RELEASE_TIMEOUT.min(drain_max), self.tasks.wait_for_last_writes()).await;
         self.lifecycle.set_draining(true);
         self.drain().await;
@@ -170,6 +171,7 @@ impl Supervisor {
     pub(super) fn stop_serving(&self, transition: Transition) {
         let Supervisor { context, blocked, .. } = self;
         self.lifecycle.advance(transition);
+        self.tasks.leave();
         // The task that publishes outages stops too.
         context.outage.set_final();
         context.clients.disconnect_listeners();

@@ -9,6 +9,7 @@ use tokio::runtime::{EnterGuard, Handle, Runtime};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
+use tokio_util::task::task_tracker::TaskTrackerToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::{Error, NodeConfig};
@@ -27,6 +28,8 @@ const BLOCKING_THREADS_MAX: usize = 16;
 pub(crate) struct Tasks {
     handle: Handle,
     stop: CancellationToken,
+    /// Cancelled once a graceful shutdown cannot be undone, and with `stop` at the latest.
+    leave: CancellationToken,
     /// The tasks that a shutdown waits for.
     tracker: TaskTracker,
     /// The tasks that a graceful shutdown waits for while it still takes writes.
@@ -52,7 +55,16 @@ impl Tasks {
         let last_writes = TaskTracker::new();
         // So that it can be awaited at any time. It still takes new tasks.
         last_writes.close();
-        Ok(Tasks { handle, stop, tracker, last_writes, critical, blocking, runtime })
+        Ok(Tasks {
+            handle,
+            leave: stop.child_token(),
+            stop,
+            tracker,
+            last_writes,
+            critical,
+            blocking,
+            runtime,
+        })
     }
 
     /// Runs work on the dedicated runtime, if there is one. Dropping the future cancels the work.
@@ -129,6 +141,20 @@ impl Tasks {
     /// Spawns a write that a graceful shutdown waits for briefly.
     pub(crate) fn spawn_before_stop(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.last_writes.spawn_on(self.stop.clone().run_until_cancelled_owned(work), &self.handle);
+    }
+
+    /// Makes a graceful shutdown wait briefly, until the token is dropped.
+    pub(crate) fn delay_stop(&self) -> TaskTrackerToken {
+        self.last_writes.token()
+    }
+
+    /// Signals that the node will stop.
+    pub(crate) fn leave(&self) {
+        self.leave.cancel();
+    }
+
+    pub(crate) fn leave_signal(&self) -> &CancellationToken {
+        &self.leave
     }
 
     pub(super) async fn wait_for_last_writes(&self) {

@@ -77,6 +77,9 @@ impl<B: Backend> Session<B> {
                 let reason = text.strip_prefix("ERR ").unwrap_or(&text);
                 text = format!("EXECABORT Transaction discarded because of: {reason}");
                 self.multi.clear(&self.client);
+            } else if container.name == "multi" && self.login.is_direct_caller() {
+                // It sends a transaction as a whole, and its commands must not run one by one.
+                self.multi.begin_aborted(&self.client);
             }
         } else if !self.must_authenticate() {
             self.backend.context().unknown_commands.record(&args[0]);

@@ -27,6 +27,7 @@ use super::registry::ConnectedClient;
 use super::{Flow, Session, remote_clients};
 use crate::apply::reading::ReadContext;
 use crate::clients::blocked::Blocked;
+use crate::requests::batcher::STOPPING;
 use crate::requests::group::{BlockedClientHandle, Failure, RequestGroup, Slot, Style, Wake};
 
 /// Longer timeouts are treated as infinite.
@@ -140,7 +141,10 @@ impl<B: Backend> Session<B> {
                             deadline = Some(until);
                             continue;
                         }
-                        Some(Wake::Unknown) | None => return Step::Close,
+                        Some(Wake::Dismissed) if self.login.is_direct_caller() => {
+                            format!("-{STOPPING}\r\n").into()
+                        }
+                        Some(Wake::Dismissed | Wake::Unknown) | None => return Step::Close,
                     }
                 }
                 Err(failure) => return self.fail_request(command, style, failure).into(),

@@ -8,12 +8,12 @@ use quorate_commands::{Command, User, Users};
 
 use super::{ConnectedClient, Tunables};
 
-/// Why a connection is exempt from ACLs.
+/// Why a connection is exempt from ACLs until it logs in as a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trust {
     /// The application calls the session directly.
     Caller,
-    /// The application has an in-memory connection, and has not logged in as a user.
+    /// The application has an in-memory connection.
     Stream,
 }
 
@@ -22,7 +22,9 @@ pub(super) struct Login {
     user: Arc<User>,
     is_restricted: bool,
     is_authenticated: bool,
-    trust: Option<Trust>,
+    /// Whether it is exempt from ACLs.
+    is_trusted: bool,
+    is_direct_caller: bool,
     awaits_startup: bool,
     is_protected: bool,
 }
@@ -36,7 +38,8 @@ impl Login {
             user: Arc::clone(user),
             is_restricted: !user.is_unrestricted(),
             is_authenticated: tunables.default_is_open && !awaits_startup,
-            trust: None,
+            is_trusted: false,
+            is_direct_caller: false,
             awaits_startup,
             is_protected: false,
         }
@@ -54,7 +57,7 @@ impl Login {
 
     /// Whether this is an in-process caller, on its own thread and without a client library.
     pub(super) fn is_direct_caller(&self) -> bool {
-        self.trust == Some(Trust::Caller)
+        self.is_direct_caller
     }
 
     /// Whether the client connected before the node had caught up, so that its authentication is still undecided.
@@ -76,7 +79,7 @@ impl Login {
 
     /// Returns the user, if changes of the users apply to this connection.
     pub(super) fn revocable_user(&self) -> Option<Arc<User>> {
-        self.trust.is_none().then(|| Arc::clone(&self.user))
+        (!self.is_trusted).then(|| Arc::clone(&self.user))
     }
 
     /// Returns the user, if it is restricted.
@@ -92,7 +95,7 @@ impl Login {
 
     pub(super) fn authenticate(&mut self, client: &ConnectedClient, user: Arc<User>) {
         self.is_authenticated = true;
-        self.trust.take_if(|trust| *trust == Trust::Stream);
+        self.is_trusted = false;
         client.note_login();
         self.set_user(client, user);
     }
@@ -100,7 +103,7 @@ impl Login {
     pub(super) fn trust(&mut self, client: &ConnectedClient, trust: Trust) {
         self.awaits_startup = false;
         self.authenticate(client, Arc::clone(Users::default().default_user()));
-        self.trust = Some(trust);
+        (self.is_trusted, self.is_direct_caller) = (true, trust == Trust::Caller);
         client.set_direct_caller(self.is_direct_caller());
     }
 
@@ -117,15 +120,16 @@ impl Login {
 
     /// Returns to the default user, for `RESET`.
     pub(super) fn reset(&mut self, client: &ConnectedClient, tunables: &Tunables) {
-        self.is_authenticated = self.trust.is_some() || tunables.default_is_open && !self.awaits_startup;
-        if self.trust.is_none() {
+        self.is_authenticated = self.is_trusted || tunables.default_is_open && !self.awaits_startup;
+        if !self.is_trusted {
             self.set_user(client, Arc::clone(tunables.users.default_user()));
         }
     }
 
-    /// Reloads the user after a change of the users. Closes the connection if the user was deleted.
+    /// Reloads the user after a change of the users. Closes the connection if the user was deleted. An in-process
+    /// caller has none to close, and loses all permissions instead.
     pub(super) fn refresh_user(&mut self, client: &ConnectedClient, users: &Users) {
-        if self.trust.is_some() {
+        if self.is_trusted {
             return;
         }
         match users.get(self.user.name()) {
@@ -134,6 +138,7 @@ impl Login {
                     self.set_user(client, Arc::clone(user));
                 }
             }
+            _ if self.is_direct_caller => self.set_user(client, Arc::new(User::gone(self.user.name()))),
             _ => client.revoke(),
         }
     }

@@ -87,6 +87,7 @@ pub use self::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, OU
 pub use self::grouping::is_plain_read;
 use self::idle_times::IdleQueries;
 pub use self::in_memory::InMemoryBackend;
+pub use self::in_process::Profile;
 use self::login::Login;
 use self::monitor::MonitorGuard;
 use self::multi::Multi;

@@ -102,12 +102,16 @@ impl Multi {
         self.publish_size(client);
     }
 
-    /// Takes over the watched keys of an interrupted session, unless their transaction had begun.
-    pub(super) fn inherit_watches(&mut self, old: &mut Multi, client: &ConnectedClient) {
-        if !old.open && !old.running {
-            *self = std::mem::take(old);
-            self.publish_size(client);
-        }
+    /// Opens a transaction that can only abort.
+    pub(super) fn begin_aborted(&mut self, client: &ConnectedClient) {
+        (self.open, self.is_aborted) = (true, true);
+        self.publish_size(client);
+    }
+
+    /// Watches a key at a given version.
+    pub(super) fn watch_version(&mut self, client: &ConnectedClient, Watched { db, key, version }: Watched) {
+        self.watched.insert((db, key), version);
+        self.publish_size(client);
     }
 
     /// `UNWATCH`

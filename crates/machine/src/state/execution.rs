@@ -135,7 +135,7 @@ impl<'a> Batch<'a> {
                 self.version.0 += 1;
                 self.flush(frontend);
                 let (sender, sink) = (self.id.origin.node, &mut WaiterEffects(frontend));
-                let report = internal::apply(&mut self.unblocker(sink), sender, &args);
+                let report = internal::apply(&mut self.unblocker(sink), sender, &args, reply);
                 self.memory_reports.extend(report);
             }
             BatchItem::Transaction { watched, requests } => {

@@ -12,7 +12,7 @@
 
 use std::hash::{DefaultHasher, Hasher};
 
-use quorate_commands::{Args, Command, Flag, KeyPositions, State};
+use quorate_commands::{Args, Command, Flag, KeyPositions, State, locks};
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_mutations::Mutation;
 use quorate_raft_types::Payload;
@@ -90,6 +90,10 @@ fn add_item(item: &BatchItem<'_>, hashes: &mut Vec<u64>) -> Option<bool> {
         BatchItem::Request(request, _) => add_request(request, hashes),
         BatchItem::Transaction { requests, .. } => {
             requests.iter().try_fold(false, |earlier, request| Some(earlier | add_request(request, hashes)?))
+        }
+        BatchItem::Internal(args) if let Some(request) = internal::lock_request(args) => {
+            hashes.push(hash(&locks::guard_key(request.name)));
+            Some(false)
         }
         BatchItem::Internal(args) => internal::leaves_keys_unchanged(args).then_some(false),
         BatchItem::Unblock { .. } => Some(false),

@@ -3,11 +3,12 @@
 //! The first argument names the request, and is part of the log format. Every node ignores an unknown request.
 
 use bytes::Bytes;
+use quorate_commands::locks::{LockAction, LockRequest};
 use quorate_commands::settings::SettingId;
 use quorate_commands::{MemoryReport, State, SubscriptionKind, Ticket, Unblocker};
 use quorate_keyspace::{Blob, DbIndex, Millis};
 use quorate_raft_types::NodeId;
-use quorate_resp::{Request, format_integer, parse_i64, parse_u64};
+use quorate_resp::{Reply, Request, format_integer, parse_i64, parse_u64};
 use smallvec::SmallVec;
 
 use super::effects::{Effect, Frontend, WaiterEffects};
@@ -21,6 +22,8 @@ const FIRST_PASSWORD: &[u8] = b"first-password";
 const MEMORY_LIMIT: &[u8] = b"memory-limit";
 const VOTER_DOWN: &[u8] = b"voter-down";
 const EARLIER_READS: &[u8] = b"earlier-reads";
+const LOCK_ACTIONS: [(LockAction, &[u8]); 3] =
+    [(LockAction::Acquire, b"lock"), (LockAction::Renew, b"renew-lock"), (LockAction::Release, b"unlock")];
 
 /// Whether the initial password has been applied.
 pub const FIRST_PASSWORD_SET: SettingId = SettingId::of("first-auth-placed");
@@ -82,6 +85,19 @@ pub fn earlier_reads(db: DbIndex, reads: &[(Millis, Blob)]) -> Request {
     Request::from_args([EARLIER_READS, &db, &times].into_iter().chain(keys))
 }
 
+/// Changes a lock. Unlike the other requests, it has a reply: the result of its action. Needs [`State::LOCK_TABLE`].
+pub fn change_lock(LockRequest { action, name, holder, ttl_ms }: LockRequest<'_>) -> Request {
+    let (_, verb) = LOCK_ACTIONS.iter().find(|(known, _)| *known == action).expect("each action has a name");
+    Request::from_args([verb, name, holder, ttl_ms.to_string().as_bytes()])
+}
+
+/// Decodes a request of [`change_lock`].
+pub(super) fn lock_request<'a>(args: &[&'a [u8]]) -> Option<LockRequest<'a>> {
+    let [verb, name, holder, ttl_ms] = *args else { return None };
+    let (action, _) = LOCK_ACTIONS.into_iter().find(|(_, known)| *known == verb)?;
+    Some(LockRequest { action, name, holder, ttl_ms: parse_u64(ttl_ms)?.try_into().ok()? })
+}
+
 /// Returns whether a request only reports on a node. A report that is lost is made again, by whichever node is up.
 pub fn is_report(request: &Request) -> bool {
     matches!(request.args().next(), Some(MEMORY_LIMIT | VOTER_DOWN | FORGET))
@@ -92,7 +108,15 @@ pub(super) fn apply<F: Frontend>(
     unblocker: &mut Unblocker<'_, WaiterEffects<'_, F>>,
     sender: NodeId,
     args: &[&[u8]],
+    reply: &mut Reply,
 ) -> Option<(NodeId, Report)> {
+    if let Some(request) = lock_request(args).filter(|_| unblocker.state.feature_level >= State::LOCK_TABLE) {
+        match unblocker.state.change_lock(request, unblocker.version, unblocker.events) {
+            Ok(result) => reply.integer(result),
+            Err(error) => reply.error(&error.to_string()),
+        }
+        return None;
+    }
     let memory = |limit, data_bytes_max| {
         Some((sender, Report::Memory(MemoryReport { limit_bytes: parse_u64(limit)?, data_bytes_max })))
     };

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_commands::{Events, Evicted, PendingDelivery, State, Unblocker, time, tracks_reads};
+use quorate_commands::{Events, Evicted, PendingDelivery, State, Unblocker, locks, time, tracks_reads};
 use quorate_keyspace::{Rng, Seed, Version};
 use quorate_mutations::Mutation;
 use quorate_raft_types::{Members, NodeId};
@@ -84,8 +84,7 @@ impl Replicated {
         let before_bytes = entry.begin(timestamp);
         match data {
             EntryData::Tick(_) | EntryData::Check(_) => {}
-            // A raise that was proposed twice, or by a leader that has been replaced since, changes nothing.
-            EntryData::Level(_, level) => entry.replicated.level = entry.replicated.level.max(level),
+            EntryData::Level(_, level) => entry.raise_level(level),
             EntryData::LossReport(_) => {
                 let State { settings, clock, feature_level, .. } = &mut entry.replicated.state;
                 let uncleared = settings.loss_report().filter(|_| *feature_level >= State::EARLIEST_LOSS);
@@ -182,12 +181,24 @@ impl<'a, F: Frontend> Entry<'a, F> {
         assert!(now >= before, "cluster time never decreases");
         state.keyspace.track_changes(audience.trackers);
         state.keyspace.feed_changes(audience.replicas);
+        state.remove_expired_locks();
         let before_bytes = state.used_bytes();
         self.frontend.prepare_keyspace(&mut state.keyspace);
         if state.waiters.next_deadline().is_some_and(|next| next <= now) {
             self.unblock(|unblocker| unblocker.handle_timeouts(now));
         }
         before_bytes
+    }
+
+    /// A raise that was proposed twice, or by a leader that has been replaced since, changes nothing.
+    fn raise_level(&mut self, level: u32) {
+        if self.replicated.level < State::LOCK_TABLE && level >= State::LOCK_TABLE {
+            let (version, state) = (self.last_version(), &mut self.replicated.state);
+            locks::hash::move_to_table(state, version);
+            // Like an expired key, the hash is nothing that an undo should restore.
+            self.frontend.written(state, Writer::Expiry);
+        }
+        self.replicated.level = self.replicated.level.max(level);
     }
 
     /// Removes the waiters of an unreachable node, and ends its pending deliveries.

@@ -13,6 +13,7 @@ use crate::log::batch::{self, BatchBuilder, EntryData, Origin, Timestamp};
 
 mod dry_run;
 mod footprint;
+mod locks;
 mod memory;
 
 const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: 1 };

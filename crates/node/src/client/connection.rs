@@ -2,16 +2,16 @@
 //!
 //! ```text
 //! call ─► queue ─┬─► a pipeline of the first calls, which every waiting call polls ─► each call's replies
-//!                └─► an exclusive turn, for a blocking command or a `Watch`
+//!                └─► a loan of the session, to a blocking command or a `Watch`; later calls open another
 //! ```
 //!
 //! The connection has no task, so a read that need not wait completes on its caller's thread. If no other call is
 //! outstanding, such a read skips the queue too.
 //!
 //! Invariants:
-//! - Calls run in the order of their first polls. A read that has failed with a write is repeated, before all queued calls.
-//! - Unless it is exclusive, a call that is not being polled delays no other call.
-//! - A call behind a queued exclusive call waits at its own gate, so that a turn does not wake the whole queue.
+//! - Calls start in the order of their first polls. A read that has failed with a write is repeated, before all queued calls.
+//! - A call that is not being polled delays no other call, and neither does a loan.
+//! - The connection's session has the connection's profile.
 //! - A pipeline is dropped with the last of its calls.
 //! - No future is polled or dropped, and no waker is called, under the lock.
 
@@ -23,7 +23,7 @@ use std::task::{Context, Wake, Waker};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_engine::Node;
-use quorate_engine::session::{Backend, ReadMode, Session};
+use quorate_engine::session::{Backend, Profile, Session};
 use quorate_resp::{Request, Value};
 use smallvec::SmallVec;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -31,25 +31,26 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::coop;
 use tokio_util::sync::CancellationToken;
 
+use super::LockQueues;
 use super::pipelining::{Kind, Shape};
-use super::round_trip::{round_trip, unshare};
-use super::{ClientError, LockQueues};
+use super::round_trip::{Reply, round_trip, unshare};
+use crate::owner::Owner;
 
 pub(super) struct Connection {
     pub(super) node: Arc<Node>,
     /// Shared by all clients of the node.
     pub(super) lock_queues: Arc<LockQueues>,
-    /// The read mode of a new session.
-    pub(super) read_mode: ReadMode,
     state: Mutex<State>,
     changed: Arc<Signal>,
+    /// Declared last, so that the session has ended when the node stops.
+    pub(super) owner: Owner,
 }
 
-#[derive(Default)]
 struct State {
-    /// `None` before the first call, and during a turn.
+    profile: Profile,
+    /// `None` before the first call, during a turn, and from a loan to the next call.
     session: Option<Box<Session<Node>>>,
-    /// Whether a [`Turn`] exists.
+    /// Whether a [`Turn`] or a direct read has the session.
     is_busy: bool,
     /// Ordered by id. Each has a future in the application, which bounds the queue.
     queue: VecDeque<Queued>,
@@ -69,21 +70,6 @@ impl State {
         self.queue.binary_search_by_key(&id, |call| call.id).ok()
     }
 
-    /// Removes a queued call, and takes the gates that it has kept closed. Drop both outside the lock.
-    fn dequeue(&mut self, position: usize) -> (Queued, Vec<oneshot::Sender<()>>) {
-        let call = self.queue.remove(position).expect("the call is queued");
-        let mut gates = Vec::new();
-        if call.shape.kind == Kind::Exclusive && call.gate.is_none() {
-            for next in self.queue.range_mut(position..) {
-                gates.extend(next.gate.take());
-                if next.shape.kind == Kind::Exclusive {
-                    break;
-                }
-            }
-        }
-        (call, gates)
-    }
-
     /// Removes a call from the running pipeline, and returns whether it was there.
     fn withdraw(&mut self, id: u64) -> bool {
         self.awaited.binary_search(&id).map(|position| self.awaited.remove(position)).is_ok()
@@ -95,9 +81,7 @@ struct Queued {
     shape: Shape,
     requests: Vec<Request>,
     /// Closing it reports an unknown outcome.
-    replies: oneshot::Sender<Vec<Value>>,
-    /// Present while an exclusive call is queued before this one. Dropping it wakes the call.
-    gate: Option<oneshot::Sender<()>>,
+    outcome: oneshot::Sender<Outcome>,
 }
 
 /// Wakes all waiting calls, because the application may have stopped polling any one of them.
@@ -118,33 +102,44 @@ enum Step {
     Yield,
     /// Wait for the signal.
     Wait,
-    /// Use the session.
-    Own(Turn),
 }
 
 /// How the wait of a call has ended.
 enum Outcome {
-    Replies(Vec<Value>),
-    Unknown,
-    Own(Turn),
+    Replies(Vec<Reply>),
+    Loan(Profile, Option<Box<Session<Node>>>),
 }
 
 impl Connection {
-    pub(super) fn new(node: Arc<Node>, lock_queues: Arc<LockQueues>, read_mode: ReadMode) -> Arc<Connection> {
-        Arc::new(Connection {
-            node,
-            lock_queues,
-            read_mode,
-            state: Mutex::default(),
-            changed: Arc::default(),
-        })
+    /// Returns a connection that opens its session at its first call.
+    pub(super) fn new(
+        node: Arc<Node>,
+        lock_queues: Arc<LockQueues>,
+        owner: Owner,
+        profile: Profile,
+    ) -> Arc<Connection> {
+        let state = State {
+            profile,
+            session: None,
+            is_busy: false,
+            queue: VecDeque::new(),
+            next_id: 0,
+            pipeline: None,
+            detached: None,
+            awaited: Vec::new(),
+            is_contended: false,
+        };
+        Arc::new(Connection { node, lock_queues, state: Mutex::new(state), changed: Arc::default(), owner })
     }
 
-    /// Returns another connection to the same node. Without a session, it opens a new one at its first call.
-    pub(super) fn sibling(&self, session: Option<Session<Node>>) -> Arc<Connection> {
-        let connection = Connection::new(self.node.clone(), self.lock_queues.clone(), self.read_mode);
-        connection.state.lock().session = session.map(Box::new);
-        connection
+    /// Returns another connection to the same node.
+    pub(super) fn sibling(&self, profile: Profile) -> Arc<Connection> {
+        Connection::new(self.node.clone(), self.lock_queues.clone(), self.owner.clone(), profile)
+    }
+
+    /// Returns the profile after the calls that have their replies.
+    pub(super) fn profile(&self) -> Profile {
+        self.state.lock().profile.clone()
     }
 
     /// Returns the reply to a direct read, unless it must be [called](Connection::call).
@@ -170,54 +165,55 @@ impl Connection {
         session.call_directly(args)
     }
 
-    /// Runs one command or one transaction, and returns a reply for each request.
-    pub(super) async fn call(self: &Arc<Self>, requests: Vec<Request>) -> Result<Vec<Value>, ClientError> {
+    /// Runs one command or one transaction, and returns a reply for each request. `None` if the outcome is unknown.
+    pub(super) async fn call(self: &Arc<Self>, requests: Vec<Request>) -> Option<Vec<Reply>> {
         let shape = Shape::of(&requests);
-        if shape.kind == Kind::Exclusive {
-            return Box::pin(self.turn().await.round_trip(requests.into())).await;
+        if shape.kind == Kind::Borrowing {
+            return Box::pin(self.lend().await.round_trip(requests)).await;
         }
-        match self.wait(shape, requests).await {
-            Outcome::Replies(replies) => Ok(replies),
-            Outcome::Unknown => Err(ClientError::Unknown),
-            Outcome::Own(_) => unreachable!("only an exclusive call gets a turn"),
-        }
-    }
-
-    /// Waits for the exclusive use of the session.
-    pub(super) async fn turn(self: &Arc<Self>) -> Turn {
-        match self.wait(Shape::EXCLUSIVE, Vec::new()).await {
-            Outcome::Own(turn) => turn,
-            Outcome::Replies(_) | Outcome::Unknown => unreachable!("an exclusive call joins no pipeline"),
+        match self.wait(shape, requests).await? {
+            Outcome::Replies(replies) => Some(replies),
+            Outcome::Loan(..) => unreachable!("only a borrowing call gets a loan"),
         }
     }
 
-    async fn wait(self: &Arc<Self>, shape: Shape, requests: Vec<Request>) -> Outcome {
-        let (sender, mut replies) = oneshot::channel();
-        let (id, opened) = {
+    /// Waits for the earlier calls, and returns a session for the caller alone.
+    pub(super) async fn lend(self: &Arc<Self>) -> Loan {
+        let Some(Outcome::Loan(profile, session)) = self.wait(Shape::BORROWING, Vec::new()).await else {
+            unreachable!("a borrowing call joins no pipeline")
+        };
+        Loan { session: Some(self.usable(session, || profile)), connection: Arc::clone(self) }
+    }
+
+    /// Returns the session, or a new one if there is none or the node has ended it.
+    fn usable(
+        &self,
+        session: Option<Box<Session<Node>>>,
+        profile: impl FnOnce() -> Profile,
+    ) -> Box<Session<Node>> {
+        let open = || Box::new(self.node.on_own_clock(|| Session::in_process(self.node.clone(), profile())));
+        session.filter(|session| !session.client().is_killed()).unwrap_or_else(open)
+    }
+
+    async fn wait(self: &Arc<Self>, shape: Shape, requests: Vec<Request>) -> Option<Outcome> {
+        let (sender, mut outcome) = oneshot::channel();
+        let id = {
             let mut state = self.state.lock();
             let id = state.next_id;
             state.next_id += 1;
             state.is_contended |= state.is_busy;
-            let is_gated = state
-                .queue
-                .back()
-                .is_some_and(|last| last.shape.kind == Kind::Exclusive || last.gate.is_some());
-            let (gate, opened) = is_gated.then(oneshot::channel).unzip();
-            state.queue.push_back(Queued { id, shape, requests, replies: sender, gate });
-            (id, opened)
+            state.queue.push_back(Queued { id, shape, requests, outcome: sender });
+            id
         };
         let waiting = DropGuard::new((), |()| self.cancel(id));
-        if let Some(opened) = opened {
-            let _ = opened.await;
-        }
         // A loop of reads that never wait must not starve the application's other tasks.
         coop::consume_budget().await;
         let mut has_yielded = false;
         let outcome = loop {
             let changed = self.changed.0.notified();
-            match replies.try_recv() {
-                Ok(replies) => break Outcome::Replies(replies),
-                Err(TryRecvError::Closed) => break Outcome::Unknown,
+            match outcome.try_recv() {
+                Ok(outcome) => break Some(outcome),
+                Err(TryRecvError::Closed) => break None,
                 Err(TryRecvError::Empty) => {}
             }
             match self.advance(id, std::mem::take(&mut has_yielded)) {
@@ -227,7 +223,6 @@ impl Connection {
                     has_yielded = true;
                 }
                 Step::Wait => changed.await,
-                Step::Own(turn) => break Outcome::Own(turn),
             }
         };
         DropGuard::dismiss(waiting);
@@ -247,14 +242,14 @@ impl Connection {
         }
         let Some(first) = state.queue.front().filter(|_| !state.is_busy) else { return Step::Wait };
         let kind = first.shape.kind;
-        if kind == Kind::Exclusive {
-            if first.id != id {
-                return Step::Wait;
-            }
-            let (dequeued, turn) = (state.dequeue(0), self.begin_turn(&mut state));
+        if kind == Kind::Borrowing {
+            let call = state.queue.pop_front().expect("a call is queued");
+            let loan = Outcome::Loan(state.profile.clone(), state.session.take());
             drop(state);
-            drop(dequeued);
-            return Step::Own(turn);
+            // The call may have been dropped.
+            let _ = call.outcome.send(loan);
+            self.changed.0.notify_waiters();
+            return Step::Check;
         }
         if state.is_contended && !has_yielded {
             return Step::Yield;
@@ -270,11 +265,6 @@ impl Connection {
             return Step::Wait;
         }
         self.poll(running)
-    }
-
-    fn begin_turn(self: &Arc<Self>, state: &mut State) -> Turn {
-        state.is_busy = true;
-        Turn { connection: Arc::clone(self), session: state.session.take() }
     }
 
     fn next_pipeline(self: &Arc<Self>, state: &mut State) -> (Pipeline, Vec<Request>) {
@@ -297,7 +287,11 @@ impl Connection {
         }
         state.awaited.extend(calls.iter().map(|call| call.id));
         state.is_contended = calls.len() > 1 || !state.queue.is_empty();
-        (Pipeline { calls, turn: self.begin_turn(state) }, requests)
+        state.is_busy = true;
+        (
+            Pipeline { calls, turn: Turn { connection: Arc::clone(self), session: state.session.take() } },
+            requests,
+        )
     }
 
     fn poll(&self, mut pipeline: BoxFuture<'static, ()>) -> Step {
@@ -324,7 +318,7 @@ impl Connection {
     fn cancel(&self, id: u64) {
         let mut state = self.state.lock();
         if let Some(position) = state.position(id) {
-            let dequeued = state.dequeue(position);
+            let dequeued = state.queue.remove(position);
             drop(state);
             drop(dequeued);
             if position == 0 {
@@ -349,16 +343,22 @@ struct Pipeline {
 impl Pipeline {
     async fn run(mut self, requests: Vec<Request>) {
         let mut end = requests.len();
-        let mut replies = self.turn.known_replies(requests.into()).await;
+        let Turn { connection, session } = &mut self.turn;
+        let usable = connection.usable(session.take(), || connection.profile());
+        let mut replies = round_trip(session.insert(usable), requests.into()).await;
+        if let Some(session) = session.as_ref().filter(|_| self.calls[0].shape.kind >= Kind::Alone) {
+            let profile = session.profile();
+            connection.state.lock().profile = profile;
+        }
         let mut rejection = None;
         if self.calls.len() > 1 {
-            replies.iter_mut().for_each(unshare);
+            replies.iter_mut().for_each(|reply| unshare(&mut reply.value));
             rejection = self.last_write_error(&replies, end);
         }
         // A repeated read must not see a later write that has succeeded.
         let mut may_repeat = true;
         while let Some(call) = self.calls.pop() {
-            let last_reply = replies.get(end - 1);
+            let last_reply = replies.get(end - 1).map(|reply| &reply.value);
             let is_known = last_reply.is_some();
             let has_failed = !is_known || last_reply == rejection.as_ref();
             may_repeat &= has_failed || call.shape.kind != Kind::Write;
@@ -367,11 +367,11 @@ impl Pipeline {
                 self.turn.connection.repeat(call);
             } else if is_known {
                 // The call may have been dropped.
-                let _ = call.replies.send(if start == 0 {
+                let _ = call.outcome.send(Outcome::Replies(if start == 0 {
                     std::mem::take(&mut replies)
                 } else {
                     replies.split_off(start)
-                });
+                }));
             }
             replies.truncate(start);
             end = start;
@@ -379,45 +379,19 @@ impl Pipeline {
     }
 
     /// Returns the error of the last write. If the node has rejected its group, the group's reads have the same error.
-    fn last_write_error(&self, replies: &[Value], request_count: usize) -> Option<Value> {
+    fn last_write_error(&self, replies: &[Reply], request_count: usize) -> Option<Value> {
         let later_reads = self.calls.iter().rev().take_while(|call| call.shape.kind != Kind::Write);
         let end = request_count - later_reads.map(|call| call.shape.requests).sum::<usize>();
-        replies.get(end.checked_sub(1)?).filter(|reply| matches!(reply, Value::Error(_))).cloned()
+        Some(&replies.get(end.checked_sub(1)?)?.value)
+            .filter(|reply| matches!(reply, Value::Error(_)))
+            .cloned()
     }
 }
 
-/// The exclusive use of a connection's session, until it is dropped.
-pub(super) struct Turn {
+/// A pipeline's use of the connection's session, until it is dropped.
+struct Turn {
     connection: Arc<Connection>,
     session: Option<Box<Session<Node>>>,
-}
-
-impl Turn {
-    pub(super) fn session(&mut self) -> &mut Session<Node> {
-        let Connection { node, read_mode, .. } = &*self.connection;
-        self.session.get_or_insert_with(|| {
-            Box::new(node.on_own_clock(|| Session::in_process(Arc::clone(node), *read_mode)))
-        })
-    }
-
-    pub(super) async fn round_trip(
-        &mut self,
-        requests: VecDeque<Request>,
-    ) -> Result<Vec<Value>, ClientError> {
-        let count = requests.len();
-        let replies = self.known_replies(requests).await;
-        if replies.len() == count { Ok(replies) } else { Err(ClientError::Unknown) }
-    }
-
-    async fn known_replies(&mut self, requests: VecDeque<Request>) -> Vec<Value> {
-        let name = requests.front().and_then(|request| request.get(0));
-        let quits = name.is_some_and(|name| name.eq_ignore_ascii_case(b"QUIT"));
-        let replies = round_trip(self.session(), requests).await;
-        if quits {
-            self.session = None;
-        }
-        replies
-    }
 }
 
 impl Drop for Turn {
@@ -428,5 +402,42 @@ impl Drop for Turn {
             state.awaited.clear();
         }
         self.connection.changed.0.notify_waiters();
+    }
+}
+
+/// A session that one call has to itself. It returns to its connection, unless that has opened another meanwhile.
+pub(super) struct Loan {
+    session: Option<Box<Session<Node>>>,
+    connection: Arc<Connection>,
+}
+
+impl Loan {
+    pub(super) fn node(&self) -> &Node {
+        &self.connection.node
+    }
+
+    pub(super) fn session(&mut self) -> &mut Session<Node> {
+        self.session.as_mut().expect("a closed loan is only dropped")
+    }
+
+    /// Returns a reply for each request, or `None` if the outcome is unknown.
+    pub(super) async fn round_trip(&mut self, requests: Vec<Request>) -> Option<Vec<Reply>> {
+        let count = requests.len();
+        Some(round_trip(self.session(), requests.into()).await).filter(|replies| replies.len() == count)
+    }
+
+    /// Ends the session instead of returning it.
+    pub(super) fn close(&mut self) {
+        self.session = None;
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        let Some(profile) = self.session.as_ref().map(|session| session.profile()) else { return };
+        let mut state = self.connection.state.lock();
+        if state.session.is_none() && !state.is_busy && state.profile == profile {
+            state.session = self.session.take();
+        }
     }
 }

@@ -26,8 +26,9 @@ pub(super) enum Kind {
     Alone,
     /// It runs alone on the node's runtime, because it holds something that the node shares, such as a peer connection.
     Detached,
-    /// Its own future runs it. Only that future knows whether a popped element reaches the application.
-    Exclusive,
+    /// It borrows the session, and its own future runs it. Only that future knows whether a popped element reaches the
+    /// application.
+    Borrowing,
 }
 
 impl Kind {
@@ -36,7 +37,7 @@ impl Kind {
         let args: SmallVec<&[u8], 16> = request.args().collect();
         let Ok(command) = quorate_commands::resolve(Args::new(&args)) else { return Kind::Alone };
         if !is_transaction && command.waits.is_possible() && command.waits.applies_to(Args::new(&args)) {
-            return Kind::Exclusive;
+            return Kind::Borrowing;
         }
         match command.route_of(request.args()) {
             Route::Read(_) if is_plain_read(command) => Kind::Read,
@@ -51,10 +52,8 @@ impl Kind {
                 | Session::Bgrewriteaof
                 | Session::ClientKill
                 | Session::ClientList
-                | Session::ClientTracking
                 | Session::ClientUnblock
-                | Session::Migrate
-                | Session::Monitor,
+                | Session::Migrate,
             ) => Kind::Detached,
             _ => Kind::Alone,
         }
@@ -71,7 +70,7 @@ pub(super) struct Shape {
 }
 
 impl Shape {
-    pub(super) const EXCLUSIVE: Shape = Shape { kind: Kind::Exclusive, requests: 0, reads: 0, bytes: 0 };
+    pub(super) const BORROWING: Shape = Shape { kind: Kind::Borrowing, requests: 0, reads: 0, bytes: 0 };
 
     /// Describes one command, or one transaction.
     pub(super) fn of(requests: &[Request]) -> Shape {

@@ -8,12 +8,19 @@ use quorate_engine::Node;
 use quorate_engine::session::{Flow, Session};
 use quorate_resp::{Request, Value};
 
-use super::{PARTIAL_EFFECT, mark_after_write};
+use super::{CallError, modes};
+
+/// The reply to one request.
+pub(super) struct Reply {
+    pub(super) value: Value,
+    /// Whether it is the error of a script that has written, or a transaction's reply with one.
+    pub(super) has_partial_script: bool,
+}
 
 /// Returns one reply for each request, up to the first with an unknown outcome.
 ///
 /// The session stays usable, even if the future is dropped.
-pub(super) async fn round_trip(session: &mut Session<Node>, mut requests: VecDeque<Request>) -> Vec<Value> {
+pub(super) async fn round_trip(session: &mut Session<Node>, mut requests: VecDeque<Request>) -> Vec<Reply> {
     if session.client().has_pushes() {
         // Nothing reads them, and they would fill the output buffer.
         session.take_pushes();
@@ -25,29 +32,45 @@ pub(super) async fn round_trip(session: &mut Session<Node>, mut requests: VecDeq
     // There is no await from here on, so the reply of a blocking command certainly reaches its caller.
     session.client().note_written(&**session.backend());
     let partial_scripts = session.take_partial_scripts();
+    let is_partial = |value: &Value| {
+        value
+            .as_error()
+            .is_some_and(|text| partial_scripts.iter().any(|error| error == text.trim_ascii_end()))
+    };
     let mut replies = Vec::with_capacity(request_count);
-    while let Ok(Some(reply)) = Value::decode(&mut output) {
-        match reply {
-            Value::Push(parts) if !confirms_subscription(&parts) => {}
-            // `SUBSCRIBE` confirms each of its channels.
-            Value::Push(_) if request_count == 1 => replies = vec![reply],
-            Value::Error(text)
-                if let Some((_, is_raised)) =
-                    partial_scripts.iter().find(|(error, _)| error == text.trim_ascii_end()) =>
-            {
-                replies.push(match is_raised {
-                    true => Value::Error([&text[..], PARTIAL_EFFECT.as_bytes()].concat().into()),
-                    false => mark_after_write(text),
-                });
-            }
-            Value::Error(text) => replies.push(Value::Error(session.backend().error_text(text))),
-            reply => replies.push(reply),
+    while let Ok(Some(value)) = Value::decode(&mut output) {
+        let has_partial_script = match &value {
+            Value::Array(values) => !partial_scripts.is_empty() && values.iter().any(is_partial),
+            value => is_partial(value),
+        };
+        match value {
+            // Another connection can redirect its invalidations here.
+            Value::Push(_) => {}
+            Value::Error(text) => replies
+                .push(Reply { value: Value::Error(session.backend().error_text(text)), has_partial_script }),
+            value => replies.push(Reply { value, has_partial_script }),
         }
     }
     if flow == Flow::Continue {
         DropGuard::dismiss(session);
     }
     if replies.len() <= request_count { replies } else { Vec::new() }
+}
+
+/// Returns the result of a call with one request.
+pub(super) fn only_reply(
+    node: &Node,
+    request: &Request,
+    replies: Option<Vec<Reply>>,
+) -> Result<Value, CallError> {
+    let error = match replies.and_then(|mut replies| replies.pop()) {
+        Some(Reply { value: Value::Error(text), has_partial_script }) => {
+            CallError::of_reply(node, text, has_partial_script)
+        }
+        Some(Reply { value, .. }) => return Ok(value),
+        None => CallError::unanswered(node, modes::may_write(request)),
+    };
+    Err(error.in_command(request.get(0)))
 }
 
 /// Copies a reply's strings out of the buffer of its round trip, which they would keep allocated.
@@ -66,8 +89,4 @@ pub(super) fn unshare(reply: &mut Value) {
         }
         _ => {}
     }
-}
-
-fn confirms_subscription(push: &[Value]) -> bool {
-    push.first().and_then(Value::as_bytes).is_some_and(|kind| kind.ends_with(b"subscribe"))
 }

@@ -4,15 +4,17 @@
 
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
-use quorate_engine::session::{Flow, Session};
-use quorate_engine::{Node, STOPPED, Stage};
+use quorate_engine::Node;
+use quorate_engine::session::{Flow, Profile, Session};
 use quorate_resp::{Request, Value};
 
-use super::{Client, ClientError};
+use super::{CallError, CallErrorKind, Client};
+use crate::owner::Owner;
 
 /// A message that was published to a channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,31 +28,20 @@ pub struct Message {
     pub pattern: Option<Bytes>,
 }
 
-/// Why a [`Subscription`] has ended.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum SubscriptionError {
-    /// Messages may have been missed: the unread ones exceeded `client-output-buffer-limit` or the clients' memory, the
-    /// node caught up from a snapshot, or `CLIENT KILL` ended the subscription.
-    #[error(
-        "the subscription may have missed messages; subscribe again, then reload the data that they describe"
-    )]
-    Gap,
-    /// The node has stopped, has failed, or was removed from its cluster.
-    #[error("the subscription has ended, because its node has stopped")]
-    Stopped,
-}
+const GAP: &str =
+    "the subscription may have missed messages; subscribe again, then reload the data that they describe";
+const ENDED: &str = "the subscription has ended, because its node has stopped";
 
 /// A `Stream` of the messages that are published through any node.
 ///
-/// Each arrives once, in the order of the log. The last item is always an error, so no message is missed silently.
-/// Dropping it unsubscribes.
+/// Each arrives once, in the order of the log. The last item is always an error, [`CallErrorKind::Gap`] or
+/// [`CallErrorKind::Stopped`], so no message is missed silently. Dropping it unsubscribes.
 ///
 /// Messages are buffered while it is not polled, and delay no publisher. On a node that is partitioned from the leader,
 /// they arrive after the partition.
 ///
 /// ```no_run
-/// # async fn run(client: quorate::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn run(client: quorate::Client) -> Result<(), quorate::CallError> {
 /// let mut orders = client.subscribe(&["orders"]).await?;
 /// loop {
 ///     let message = orders.recv().await?;
@@ -59,14 +50,16 @@ pub enum SubscriptionError {
 /// # }
 /// ```
 #[must_use = "dropping a subscription unsubscribes"]
-pub struct Subscription(Result<Box<Subscriber>, SubscriptionError>);
+pub struct Subscription(Result<Box<Subscriber>, CallError>);
 
 struct Subscriber {
     session: Session<Node>,
     /// Whole pushes that were taken from the session.
     pushes: BytesMut,
     /// Resolves when the node stops, or disconnects the session.
-    ended: Pin<Box<dyn Future<Output = SubscriptionError> + Send + Sync>>,
+    ended: Pin<Box<dyn Future<Output = CallError> + Send + Sync>>,
+    /// `None` in a task of the node.
+    _owner: Option<Owner>,
 }
 
 impl Client {
@@ -75,8 +68,8 @@ impl Client {
     ///
     /// # Errors
     /// There is no channel, or the node cannot reach a quorum. A retry is safe after any error.
-    pub async fn subscribe(&self, channels: &[impl AsRef<[u8]>]) -> Result<Subscription, ClientError> {
-        self.open_subscription(request("SUBSCRIBE", channels)).await
+    pub async fn subscribe(&self, channels: &[impl AsRef<[u8]>]) -> Result<Subscription, CallError> {
+        self.open_subscription("SUBSCRIBE", channels).await
     }
 
     /// Like [`Client::subscribe`], for the channels that match glob-style patterns (`PSUBSCRIBE`). A message arrives once
@@ -84,48 +77,60 @@ impl Client {
     ///
     /// # Errors
     /// There is no pattern, or the node cannot reach a quorum. A retry is safe after any error.
-    pub async fn psubscribe(&self, patterns: &[impl AsRef<[u8]>]) -> Result<Subscription, ClientError> {
-        self.open_subscription(request("PSUBSCRIBE", patterns)).await
+    pub async fn psubscribe(&self, patterns: &[impl AsRef<[u8]>]) -> Result<Subscription, CallError> {
+        self.open_subscription("PSUBSCRIBE", patterns).await
     }
 
-    async fn open_subscription(&self, request: Request) -> Result<Subscription, ClientError> {
-        let node = &self.connection.node;
-        let (mut session, mut pushes) =
-            (Session::in_process(node.clone(), self.connection.read_mode), BytesMut::new());
+    async fn open_subscription(
+        &self,
+        command: &str,
+        names: &[impl AsRef<[u8]>],
+    ) -> Result<Subscription, CallError> {
+        let (node, owner) = (&self.connection.node, self.connection.owner.clone());
+        let opened = Subscription::open(node, self.profile_for_clone(), Some(owner), command, names).await;
+        opened.map_err(|error| error.in_command(Some(command.as_bytes())))
+    }
+}
+
+impl Subscription {
+    pub(super) async fn open(
+        node: &Arc<Node>,
+        profile: Profile,
+        owner: Option<Owner>,
+        command: &str,
+        names: &[impl AsRef<[u8]>],
+    ) -> Result<Subscription, CallError> {
+        let request =
+            Request::from_args(std::iter::once(command.as_bytes()).chain(names.iter().map(AsRef::as_ref)));
+        let (mut session, mut pushes) = (Session::in_process(node.clone(), profile), BytesMut::new());
         let flow = Box::pin(session.execute_all(&mut VecDeque::from([request]), &mut pushes)).await;
         if session.client().is_killed() {
             pushes.clear();
         } else if let Ok(Some(Value::Error(text))) = Value::decode(&mut pushes) {
-            return Err(ClientError::reply(&node.error_text(text)));
-        }
-        if flow == Flow::Close && node.stage() == Stage::Ended {
-            return Err(ClientError::Reply(STOPPED.into()));
+            return Err(CallError::of_reply(node, node.error_text(text), false));
         }
         if flow == Flow::Close {
             let cause = node.readiness().err().map_or_else(String::new, |cause| format!(": {cause}"));
-            return Err(ClientError::Reply(format!(
-                "CLUSTERDOWN The node cannot replicate the subscription{cause}"
-            )));
+            let text = format!("CLUSTERDOWN The node cannot replicate the subscription{cause}");
+            return Err(CallError::of_reply(node, text.into(), false));
         }
-        let (client, stop) = (session.client_handle(), node.stop_signal());
+        let (client, stop, leave) =
+            (session.client_handle(), node.stop_signal(), node.leave_signal().clone());
         let ended = Box::pin(async move {
             stop.run_until_cancelled(client.killed()).await;
-            if stop.is_cancelled() { SubscriptionError::Stopped } else { SubscriptionError::Gap }
+            match leave.is_cancelled() {
+                true => CallError::new(CallErrorKind::Stopped, ENDED),
+                false => CallError::new(CallErrorKind::Gap, GAP),
+            }
         });
-        Ok(Subscription(Ok(Box::new(Subscriber { session, pushes, ended }))))
+        Ok(Subscription(Ok(Box::new(Subscriber { session, pushes, ended, _owner: owner }))))
     }
-}
 
-fn request(command: &str, names: &[impl AsRef<[u8]>]) -> Request {
-    Request::from_args(std::iter::once(command.as_bytes()).chain(names.iter().map(AsRef::as_ref)))
-}
-
-impl Subscription {
     /// Waits for the next message. Dropping the future loses none.
     ///
     /// # Errors
     /// The subscription has ended. Later calls return the same error.
-    pub async fn recv(&mut self) -> Result<Message, SubscriptionError> {
+    pub async fn recv(&mut self) -> Result<Message, CallError> {
         if let Err(error) = &self.0 {
             return Err(error.clone());
         }
@@ -134,7 +139,7 @@ impl Subscription {
 }
 
 impl Stream for Subscription {
-    type Item = Result<Message, SubscriptionError>;
+    type Item = Result<Message, CallError>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Ok(subscriber) = &mut self.0 else { return Poll::Ready(None) };
@@ -156,9 +161,11 @@ impl std::fmt::Debug for Subscription {
 }
 
 impl Subscriber {
-    fn poll_message(&mut self, context: &mut Context<'_>) -> Poll<Result<Message, SubscriptionError>> {
+    fn poll_message(&mut self, context: &mut Context<'_>) -> Poll<Result<Message, CallError>> {
         loop {
-            while let Some(push) = Value::decode(&mut self.pushes).map_err(|_| SubscriptionError::Gap)? {
+            while let Some(push) =
+                Value::decode(&mut self.pushes).map_err(|_| CallError::new(CallErrorKind::Gap, GAP))?
+            {
                 if let Some(message) = message(&push) {
                     return Poll::Ready(Ok(message));
                 }

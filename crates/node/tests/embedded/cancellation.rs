@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join_all};
 use quorate::admin::Call;
-use quorate::{Client, ClientError, Node, NodeBuilder, Phase, Value};
+use quorate::{CallErrorKind, Client, Node, NodeBuilder, Phase, Value};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -20,8 +20,7 @@ const ROUNDS: i64 = 250;
 const SUSPENDED_MAX: usize = 6;
 const LOCK_TTL: Duration = Duration::from_secs(3600);
 
-/// Returns a random call, which resolves to the element that it has popped. Calls that may delay their own client use a
-/// clone.
+/// Returns a random call, which resolves to the element that it has popped.
 fn random_call<'a>(
     rng: &mut StdRng,
     node: &'a Node,
@@ -38,7 +37,6 @@ fn random_call<'a>(
             5 => assert_eq!(client.del("missing").await, Ok(false)),
             6 => assert!(client.execute(&["CLIENT", "LIST", "TYPE", "pubsub"]).await.is_ok()),
             7 => {
-                let client = client.clone();
                 let watch = client.watch(&["unchanged"]).await.unwrap();
                 assert_eq!(watch.commit([count]).await, Ok(Some(vec![Value::Integer(1)])));
             }
@@ -49,7 +47,7 @@ fn random_call<'a>(
             11 => drop(node.admin(no_change(node)).await),
             12 => assert_eq!(exchange(&mut node.connect(), &count.join(" ")).await, ":1"),
             13 => assert_eq!(exchange(&mut node.connect(), "SUBSCRIBE news").await, "*3"),
-            _ => return pop(&client.clone()).await,
+            _ => return pop(client).await,
         }
         None
     })
@@ -89,7 +87,7 @@ async fn calls_that_are_cancelled_or_suspended_at_random_delay_no_other() {
     for round in 1..=ROUNDS {
         let index = rng.random_range(0..3);
         let (node, client) = (&site.nodes[index], &clients[index]);
-        run(&node.client(), &format!("RPUSH jobs {round}")).await;
+        run(client, &format!("RPUSH jobs {round}")).await;
         let mut call = random_call(&mut rng, node, client, round);
         match completes(poll_up_to(&mut call, rng.random_range(1..=2))).await {
             Poll::Ready(element) => popped.extend(element),
@@ -113,8 +111,8 @@ async fn calls_that_are_cancelled_or_suspended_at_random_delay_no_other() {
 
     let client = site.client();
     let remaining = ROUNDS - popped.len() as i64;
-    until(async || run(&client, "LLEN jobs").await == Value::Integer(remaining)).await;
-    let jobs = run(&client, "LRANGE jobs 0 -1").await;
+    until(async || run(&clients[0], "LLEN jobs").await == Value::Integer(remaining)).await;
+    let jobs = run(&clients[0], "LRANGE jobs 0 -1").await;
     popped.extend(jobs.as_array().unwrap().iter().map(|job| job.as_str().unwrap().parse::<i64>().unwrap()));
     popped.sort_unstable();
     assert_eq!(popped, Vec::from_iter(1..=ROUNDS), "each job is popped once, or still queued");
@@ -123,10 +121,8 @@ async fn calls_that_are_cancelled_or_suspended_at_random_delay_no_other() {
         assert!(runs.as_array().unwrap().iter().all(|count| count.as_str() == Some("1")), "{runs:?}");
     }
     until_subscribers(&client, "news", 0).await;
-    until(async || {
-        run(&client, "HKEYS quorate:locks").await == Value::Array(vec![Value::Bulk("token".into())])
-    })
-    .await;
+    let locks = completes(join_all((1..=ROUNDS).map(|round| client.lock(round.to_string(), LOCK_TTL)))).await;
+    assert!(locks.iter().all(Result::is_ok), "every lock is free");
     site.stop().await;
 }
 
@@ -159,7 +155,6 @@ async fn a_cancelled_call_keeps_the_state_of_its_connection() {
         run(&client, line).await;
     }
     drop(client.watch(&["unused"]).await.unwrap());
-    run(&client, "WATCH key").await;
     tokio::time::timeout(Duration::from_millis(20), client.blpop(&["empty"], None)).await.unwrap_err();
 
     let info = run(&client, "CLIENT INFO").await;
@@ -167,12 +162,8 @@ async fn a_cancelled_call_keeps_the_state_of_its_connection() {
         assert!(info.as_str().unwrap().contains(field), "{info:?}");
     }
     assert_eq!(client.execute(&["FLUSHALL"]).await.unwrap_err().code(), Some("NOPERM"));
-    run(&client, "SET key changed").await;
-    run(&client, "MULTI").await;
-    assert_eq!(run(&client, "EXEC").await, Value::Null);
-
-    run(&client, "QUIT").await;
-    assert_eq!(client.get("key").await, Ok(None), "QUIT still returns to database 0");
+    run(&client, "SET unused changed").await;
+    assert_eq!(client.atomic([("GET", "unused")]).await, Ok(("changed".to_owned(),)), "no key is watched");
     site.stop().await;
 }
 
@@ -182,7 +173,7 @@ async fn a_watch_commits_nothing_after_a_cancelled_call() {
     let client = site.client();
     let mut watch = client.watch(&["key"]).await.unwrap();
     assert!(watch.execute(&["BLPOP", "empty", "0"]).now_or_never().is_none());
-    assert_eq!(watch.commit([["INCR", "key"]]).await, Err(ClientError::Unknown));
+    assert_eq!(watch.commit([["INCR", "key"]]).await.unwrap_err().kind(), CallErrorKind::Rejected);
     assert_eq!(client.incr("key", 1).await, Ok(1));
     assert_eq!(client.transaction([["INCR", "key"]]).await, Ok(vec![Value::Integer(2)]));
     site.stop().await;
@@ -202,12 +193,7 @@ async fn a_dropped_open_releases_its_directory() {
         if let Poll::Ready(Ok(node)) = poll_up_to(&mut Node::open(dir.path()).boxed_local(), polls).await {
             node.stop().await;
         }
-        until(async || {
-            let Ok(node) = Node::open(dir.path()).await else { return false };
-            node.stop().await;
-            true
-        })
-        .await;
+        completes(Node::open(dir.path())).await.unwrap().stop().await;
     }
 }
 

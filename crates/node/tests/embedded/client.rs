@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{join_all, join4};
-use quorate::{ClientError, NodeBuilder, ReadMode, Value};
+use quorate::CallErrorKind::{HasWritten, Rejected, Stopped};
+use quorate::{NodeBuilder, ReadMode, Value};
 
-use crate::site::{Site, completes, run};
+use crate::site::{Site, completes, exchange, queued, run};
 
 #[tokio::test]
 async fn only_a_script_that_has_written_is_unsafe_to_retry() {
@@ -25,7 +26,11 @@ async fn only_a_script_that_has_written_is_unsafe_to_retry() {
     ];
     let check = async |(script, code, is_safe): (&str, &str, bool)| {
         let error = client.execute(&["EVAL", script, "0"]).await.unwrap_err();
-        assert_eq!((error.code(), error.had_no_effect()), (Some(code), is_safe), "{error}");
+        assert_eq!(
+            (error.code(), error.kind()),
+            (Some(code), if is_safe { Rejected } else { HasWritten }),
+            "{error}"
+        );
     };
     for script in scripts {
         check(script).await;
@@ -34,8 +39,10 @@ async fn only_a_script_that_has_written_is_unsafe_to_retry() {
     join_all(scripts.map(|script| check(script).boxed_local())).await;
     assert_eq!(client.get("n").await, Ok(Some("4".into())));
 
-    let error = client.transaction([&["INCR", "n"][..], &["MULTI"]]).await.unwrap_err();
-    assert_eq!(error.had_no_effect(), client.get("n").await == Ok(Some("4".into())), "{error}");
+    for (script, _, is_safe) in scripts {
+        let error = client.atomic::<()>((("GET", "n"), ("EVAL", script, 0))).await.unwrap_err();
+        assert_eq!(error.kind(), if is_safe { Rejected } else { HasWritten }, "{error}");
+    }
     site.stop().await;
 }
 
@@ -43,10 +50,9 @@ async fn only_a_script_that_has_written_is_unsafe_to_retry() {
 async fn a_push_is_no_reply() {
     let site = Site::single().await;
     let (client, other) = (site.client(), site.client());
-    assert!(run(&client, "SUBSCRIBE news sport").await.is_push());
-    run(&client, "CLIENT TRACKING ON").await;
+    let (id, mut tracker) = (run(&client, "CLIENT ID").await.as_integer().unwrap(), site.nodes[0].connect());
+    assert_eq!(exchange(&mut tracker, &format!("CLIENT TRACKING ON BCAST REDIRECT {id}")).await, "+OK");
     for count in 1..=20 {
-        assert_eq!(run(&other, "PUBLISH news text").await, Value::Integer(1));
         other.incr("n", 1).await.unwrap();
         assert_eq!(client.get("n").await, Ok(Some(count.to_string().into())));
     }
@@ -65,20 +71,16 @@ async fn a_stopped_node_is_not_loading() {
         client.subscribe(&["news"]).await.unwrap_err(),
         client.lock("name", Duration::from_secs(10)).await.unwrap_err(),
     ] {
-        assert_eq!((error.code(), error.had_no_effect()), (Some("CLUSTERDOWN"), true), "{error}");
+        assert_eq!((error.code(), error.kind()), (Some("CLUSTERDOWN"), Stopped), "{error}");
     }
 }
 
 #[tokio::test]
 async fn concurrent_calls_share_log_entries_and_keep_their_order() {
-    let site = Site::single().await;
+    let site = Site::start(1, NodeBuilder::from).await;
     let client = site.client();
     let before = site.nodes[0].applied();
-    // The watch keeps all calls queued.
-    let watch = client.watch(&["n"]).await.unwrap();
-    let mut calls: Vec<_> = (0..2000).map(|_| client.incr("n", 1).boxed()).collect();
-    assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
-    drop(watch);
+    let mut calls = queued(&client, (0..2000).map(|_| client.incr("n", 1)), async {}).await;
     calls.reverse();
     assert_eq!(completes(join_all(calls)).await, Vec::from_iter((1..=2000).rev().map(Ok)));
     let entries = site.nodes[0].applied() - before;
@@ -132,7 +134,8 @@ async fn an_error_that_a_script_returns_keeps_its_text() {
         ),
         ("redis.call('INCR', 'n') return redis.pcall('RENAME', 'missing', 'n')", "ERR no such key"),
     ] {
-        assert_eq!(site.client().execute(&["EVAL", script, "0"]).await, Err(ClientError::Reply(text.into())));
+        let error = site.client().execute(&["EVAL", script, "0"]).await.unwrap_err();
+        assert_eq!(error.reply(), Some(&Value::Error(text.into())));
     }
     site.stop().await;
 }

@@ -157,7 +157,7 @@ async fn a_stop_answers_every_write_of_clients_that_stay_busy() {
             loop {
                 match client.incr("called", 1).await {
                     Ok(_) => answered += 1,
-                    Err(error) if error.had_no_effect() => return answered,
+                    Err(error) if error.kind() == quorate::CallErrorKind::Stopped => return answered,
                     Err(error) => panic!("{error}"),
                 }
             }

@@ -1,12 +1,14 @@
 //! The cluster-wide lock.
 
+use std::fmt::Debug;
 use std::mem::DropGuard;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorate::{CallErrorKind, Client, Node, NodeBuilder, Value};
+use quorate::testing::cluster;
+use quorate::{CallErrorKind, Client, Lock, Node, NodeBuilder};
 use tokio::sync::mpsc;
 
 use crate::site::{Site, completes, crash, run, until, until_subscribers};
@@ -15,18 +17,15 @@ use crate::site::{Site, completes, crash, run, until, until_subscribers};
 const LONG_TTL: Duration = Duration::from_secs(3600);
 const SHORT_TTL: Duration = Duration::from_secs(6);
 
-async fn expiry_ms(client: &Client) -> i64 {
-    let reply = run(client, "HPEXPIRETIME quorate:locks FIELDS 1 lock:job").await;
-    reply.as_array().unwrap()[0].as_integer().unwrap()
-}
-
-async fn last_token(client: &Client) -> Value {
-    run(client, "HGET quorate:locks token").await
-}
-
-/// Waits until a client of the node has sent the script that acquires a lock.
-async fn until_contending(client: &Client) {
-    until(async || run(client, "CLIENT LIST").await.as_str().unwrap().contains(" cmd=eval ")).await;
+/// Polls a call for the held lock until it waits, releases the lock, and returns once it has been acquired for that call.
+async fn pass_to(call: Pin<&mut impl Future<Output: Debug>>, holder: Lock, client: &Client) {
+    tokio::select! {
+        biased;
+        result = call => panic!("it has stopped waiting: {result:?}"),
+        () = until_subscribers(client, "quorate:lock:job", 1) => {}
+    }
+    holder.unlock().await.unwrap();
+    until_subscribers(client, "quorate:lock:job", 0).await;
 }
 
 #[tokio::test]
@@ -51,11 +50,10 @@ async fn holders_take_turns_with_rising_tokens() {
 
 #[tokio::test]
 async fn a_holder_that_cannot_renew_knows_before_its_successor_starts() {
-    let site = Site::start(3, NodeBuilder::from).await;
+    let (site, link) = Site::with_link().await;
     let (holder, other) = (site.client(), site.nodes[1].client());
     let first = holder.lock("job", SHORT_TTL).await.unwrap();
-    // The pause holds back the writes of this node only.
-    run(&holder, "CLIENT PAUSE 600000 WRITE").await;
+    link.send_replace(false);
     let mut next = pin!(other.lock("job", LONG_TTL));
     tokio::select! {
         biased;
@@ -65,42 +63,60 @@ async fn a_holder_that_cannot_renew_knows_before_its_successor_starts() {
     let second = completes(next).await.unwrap();
     assert!(second.token() > first.token());
 
-    let expiry = expiry_ms(&other).await;
-    run(&holder, "CLIENT UNPAUSE").await;
+    link.send_replace(true);
+    completes(site.nodes[0].serving()).await.unwrap();
     assert!(first.is_lost());
-    first.unlock().await.unwrap();
-    assert_eq!(expiry_ms(&other).await, expiry, "the former holder neither renews nor releases");
+    assert_eq!(first.unlock().await.unwrap_err().kind(), CallErrorKind::LockLost);
+    assert!(holder.try_lock("job", LONG_TTL).await.unwrap().is_none(), "the former holder releases nothing");
     site.stop().await;
     assert!(second.is_lost());
 }
 
 #[tokio::test]
-async fn a_lock_outlives_its_ttl_a_failover_and_the_memory_limit() {
+async fn a_lock_outlives_its_ttl_a_failover_a_pause_and_the_memory_limit() {
     let site = Site::start(3, NodeBuilder::from).await;
     let leader =
         site.nodes.iter().position(|node| node.report().leader == node.id().map(|id| id.0)).unwrap_or(0);
     let client = site.nodes[(leader + 1) % 3].client();
     let ttl = 2 * SHORT_TTL;
     let lock = client.lock("job", ttl).await.unwrap();
-    let first_expiry = expiry_ms(&client).await;
-    run(&client, "CONFIG SET maxmemory 1 maxmemory-policy volatile-ttl").await;
+    run(&client, &format!("SET ttl running PX {}", ttl.as_millis())).await;
+    run(&client, "CONFIG SET maxmemory 1 maxmemory-policy noeviction").await;
     assert_eq!(client.set("key", "value").await.unwrap_err().code(), Some("OOM"));
     crash(&site.nodes[leader]).await;
-    until(async || lock.is_lost() || expiry_ms(&client).await >= first_expiry + ttl.as_millis() as i64).await;
-    assert!(!lock.is_lost());
+    run(&client, "CLIENT PAUSE 600000 WRITE").await;
+    until(async || client.get("ttl").await == Ok(None)).await;
+    assert!(!lock.is_lost() && client.try_lock("job", ttl).await.unwrap().is_none());
     lock.unlock().await.unwrap();
-    assert_eq!(expiry_ms(&client).await, -2);
+    assert!(client.try_lock("job", ttl).await.unwrap().is_some());
     site.stop().await;
 }
 
 #[tokio::test]
-async fn a_flush_ends_a_lock_and_tokens_still_rise() {
+async fn no_command_shows_or_ends_a_lock() {
     let site = Site::single().await;
     let client = site.client();
-    let first = client.lock("job", SHORT_TTL).await.unwrap();
-    run(&client, "FLUSHALL").await;
-    completes(first.lost()).await;
-    assert!(client.lock("job", SHORT_TTL).await.unwrap().token() > first.token());
+    let lock = client.lock("job", LONG_TTL).await.unwrap();
+    assert_eq!(client.call(("SCAN", 0)).await, Ok((0, Vec::<String>::new())));
+    for line in
+        ["FLUSHALL", "SWAPDB 0 1", "DEL quorate:locks", "CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru"]
+    {
+        run(&client, line).await;
+        assert!(client.try_lock("job", LONG_TTL).await.unwrap().is_none(), "{line}");
+        assert_eq!(lock.atomic::<()>([("FLUSHDB",)]).await, Ok(()), "{line}");
+    }
+    assert_eq!(lock.unlock().await, Ok(()));
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn a_task_gets_its_lock_at_the_memory_limit() {
+    let site = Site::single().await;
+    let client = site.client();
+    run(&client, "CONFIG SET maxmemory 2mb").await;
+    while client.call::<()>(("RPUSH", "jobs", vec![b'x'; 100_000])).await.is_ok() {}
+    let drain = client.lead("drain", LONG_TTL, async |lock| lock.atomic([("DEL", "jobs")]).await);
+    assert_eq!(completes(drain).await, Ok(Ok((true,))));
     site.stop().await;
 }
 
@@ -108,13 +124,12 @@ async fn a_flush_ends_a_lock_and_tokens_still_rise() {
 async fn a_suspended_call_does_not_keep_the_lock() {
     let site = Site::single().await;
     let client = site.client();
-    run(&client, "CLIENT PAUSE 600000 WRITE").await;
+    let holder = client.lock("job", LONG_TTL).await.unwrap();
     let mut suspended = pin!(client.lock("job", SHORT_TTL));
-    assert!(suspended.as_mut().now_or_never().is_none());
-    run(&client, "CLIENT UNPAUSE").await;
-    until(async || run(&client, "EXISTS quorate:locks").await == Value::Integer(1)).await;
+    pass_to(suspended.as_mut(), holder, &client).await;
 
     let other = completes(client.lock("job", LONG_TTL)).await.unwrap();
+    until_subscribers(&client, "quorate:lock:job", 0).await;
     let token = other.token();
     let release = async {
         until_subscribers(&client, "quorate:lock:job", 1).await;
@@ -132,14 +147,7 @@ async fn a_suspended_call_may_miss_its_turn_again_and_again() {
     let mut holder = client.lock("job", LONG_TTL).await.unwrap();
     let mut suspended = pin!(client.lock("job", SHORT_TTL / 2));
     for _ in 0..4 {
-        tokio::select! {
-            biased;
-            result = &mut suspended => panic!("it has stopped waiting: {result:?}"),
-            () = until_subscribers(&client, "quorate:lock:job", 1) => {}
-        }
-        let token = last_token(&client).await;
-        holder.unlock().await.unwrap();
-        until(async || last_token(&client).await != token).await;
+        pass_to(suspended.as_mut(), holder, &client).await;
         holder = completes(client.lock("job", LONG_TTL)).await.unwrap();
         until_subscribers(&client, "quorate:lock:job", 0).await;
     }
@@ -154,10 +162,7 @@ async fn a_call_that_has_missed_its_turn_competes_instead_of_queueing_for_anothe
     let client = site.client();
     let mut suspended = pin!(client.lock("job", SHORT_TTL / 2));
     let mut first = pin!(client.lock("job", LONG_TTL));
-    run(&client, "CLIENT PAUSE 600000 WRITE").await;
-    assert!(suspended.as_mut().now_or_never().is_none());
-    run(&client, "CLIENT UNPAUSE").await;
-    until(async || run(&client, "EXISTS quorate:locks").await == Value::Integer(1)).await;
+    pass_to(suspended.as_mut(), client.lock("job", LONG_TTL).await.unwrap(), &client).await;
     let _holder = completes(client.lock("job", LONG_TTL)).await.unwrap();
     until_subscribers(&client, "quorate:lock:job", 0).await;
 
@@ -176,18 +181,14 @@ async fn a_call_that_has_missed_the_lock_outside_the_queue_too_queues_again() {
     let client = site.client();
     let mut suspended = pin!(client.lock("job", SHORT_TTL / 2));
     let mut holder = completes(client.lock("job", LONG_TTL)).await.unwrap();
-    for misses in 0..3 {
-        tokio::select! {
-            result = &mut suspended => panic!("it has stopped waiting: {result:?}"),
-            () = until_subscribers(&client, "quorate:lock:job", 1) => {}
-        }
-        if misses < 2 {
-            let token = last_token(&client).await;
-            holder.unlock().await.unwrap();
-            until(async || last_token(&client).await != token).await;
-            holder = completes(client.lock("job", LONG_TTL)).await.unwrap();
-            until_subscribers(&client, "quorate:lock:job", 0).await;
-        }
+    for _ in 0..2 {
+        pass_to(suspended.as_mut(), holder, &client).await;
+        holder = completes(client.lock("job", LONG_TTL)).await.unwrap();
+        until_subscribers(&client, "quorate:lock:job", 0).await;
+    }
+    tokio::select! {
+        result = &mut suspended => panic!("it has stopped waiting: {result:?}"),
+        () = until_subscribers(&client, "quorate:lock:job", 1) => {}
     }
 
     // As the first in the queue, this call would subscribe after one attempt.
@@ -202,20 +203,22 @@ async fn a_call_that_has_missed_the_lock_outside_the_queue_too_queues_again() {
 
 #[tokio::test]
 async fn a_call_that_is_always_polled_too_late_fails_instead_of_keeping_the_lock() {
-    let site = Site::single().await;
-    let client = site.client();
+    let (site, link) = Site::with_link().await;
+    let (client, other) = (site.client(), &site.nodes[1]);
     let mut suspended = pin!(client.lock("job", SHORT_TTL / 2));
     let error = completes(async {
         loop {
-            let token = last_token(&client).await;
             // Otherwise a whole attempt could fit into one poll.
-            run(&client, "CLIENT PAUSE 600000 WRITE").await;
-            let polled = suspended.as_mut().now_or_never();
-            run(&client, "CLIENT UNPAUSE").await;
+            link.send_replace(false);
+            let (before, polled) = (other.applied(), suspended.as_mut().now_or_never());
+            link.send_replace(true);
             if let Some(result) = polled {
                 break result.unwrap_err();
             }
-            until(async || last_token(&client).await != token && expiry_ms(&client).await == -2).await;
+            until(async || other.applied() > before).await;
+            // It waits for the expiry.
+            other.client().lock("job", LONG_TTL).await.unwrap().unlock().await.unwrap();
+            until_subscribers(&other.client(), "quorate:lock:job", 0).await;
         }
     });
     let error = error.await.to_string();
@@ -225,12 +228,14 @@ async fn a_call_that_is_always_polled_too_late_fails_instead_of_keeping_the_lock
 
 #[tokio::test]
 async fn a_waiter_whose_acquisition_was_delayed_keeps_its_turn() {
-    let site = Site::single().await;
+    let (site, link) = Site::with_link().await;
     let client = site.client();
-    run(&client, &format!("CLIENT PAUSE {} WRITE", (SHORT_TTL * 3 / 5).as_millis())).await;
+    link.send_replace(false);
     let (mut first, mut second) = (pin!(client.lock("job", SHORT_TTL)), pin!(client.lock("job", LONG_TTL)));
-    assert!(first.as_mut().now_or_never().is_none());
-    until_contending(&client).await;
+    assert!(first.as_mut().now_or_never().is_none() && second.as_mut().now_or_never().is_none());
+    // The delay itself.
+    tokio::time::sleep(SHORT_TTL * 3 / 5).await;
+    link.send_replace(true);
     tokio::select! {
         first = completes(&mut first) => drop(first.unwrap()),
         second = &mut second => panic!("{second:?} has overtaken the first waiter"),
@@ -248,7 +253,6 @@ async fn in_an_outage_the_waiters_fail_together_but_not_for_an_attempt_from_befo
     until(async || site.nodes[0].readiness().is_err()).await;
     let (start, mut first) = (Instant::now(), pin!(client.lock("job", LONG_TTL)));
     assert!(first.as_mut().now_or_never().is_none());
-    until_contending(&client).await;
     // One after the other, they would take a quarter of an hour.
     let later = completes(join_all((0..1000).map(|_| client.lock("job", LONG_TTL)))).await;
     assert!(later.iter().all(Result::is_err) && first.await.is_err());
@@ -278,7 +282,7 @@ async fn a_ttl_out_of_range_is_an_error() {
     let site = Site::single().await;
     for ttl in [Duration::ZERO, Duration::MAX] {
         let error = site.client().lock("job", ttl).await.unwrap_err();
-        assert!(error.to_string().starts_with("ERR invalid lock TTL"), "{error}");
+        assert!(error.to_string().starts_with("invalid lock TTL"), "{error}");
     }
     site.stop().await;
 }
@@ -297,27 +301,25 @@ async fn a_try_takes_only_a_free_lock() {
 
 #[tokio::test]
 async fn a_holder_that_does_not_know_of_its_successor_cannot_commit() {
-    let site = Site::start(3, NodeBuilder::from).await;
-    let (holder, other) = (site.client(), site.nodes[1].client());
+    let cluster = cluster(3).await;
+    let (holder, other) = (cluster.node().client(), cluster.nodes()[1].client());
     let first = holder.lock("job", LONG_TTL).await.unwrap();
     // The transaction has checked the lock, and is held back before the log.
-    run(&holder, "CLIENT PAUSE 600000 WRITE").await;
+    run(&holder, "CLIENT PAUSE 86400000 WRITE").await;
     let mut late = pin!(first.atomic::<()>([("SET", "writer", "first")]));
     let is_held_back = async || holder.call::<String>(("CLIENT", "LIST")).await.unwrap().contains("flags=xb");
     tokio::select! {
         result = &mut late => panic!("{result:?}"),
         () = until(is_held_back) => {}
     }
-    run(&other, "HDEL quorate:locks lock:job").await;
+    cluster.advance(LONG_TTL).await;
     let second = other.lock("job", LONG_TTL).await.unwrap();
     second.atomic::<()>([("SET", "writer", "second")]).await.unwrap();
-    assert!(!first.is_lost());
 
     run(&holder, "CLIENT UNPAUSE").await;
     assert_eq!(completes(late).await.unwrap_err().kind(), CallErrorKind::LockLost);
     assert!(first.is_lost());
     assert_eq!(other.get("writer").await, Ok(Some("second".into())));
-    site.stop().await;
 }
 
 #[tokio::test]
@@ -327,11 +329,11 @@ async fn a_release_costs_one_attempt_however_many_wait() {
     let client = site.client();
     let waiters =
         (0..WAITERS).map(async |_| client.lock("job", LONG_TTL).await.unwrap().unlock().await.unwrap());
+    let before = site.nodes[0].applied();
     completes(join_all(waiters)).await;
-    let stats: String = client.call(("INFO", "commandstats")).await.unwrap();
-    let calls = stats.split("cmdstat_eval:calls=").nth(1).unwrap().split(',').next().unwrap();
+    let entries = site.nodes[0].applied() - before;
     // A failed attempt, an acquisition and a release, and one more attempt after each new subscription.
-    assert!(calls.parse::<u64>().unwrap() <= 4 * WAITERS, "{calls} scripts");
+    assert!(entries <= 4 * WAITERS, "{entries} entries");
     site.stop().await;
 }
 
@@ -348,8 +350,8 @@ async fn a_lock_that_is_dropped_before_a_stop_is_free() {
 
 #[tokio::test]
 async fn a_led_task_is_cancelled_at_a_loss_and_ends_with_its_node() {
-    let site = Site::single().await;
-    let client = site.client();
+    let cluster = cluster(1).await;
+    let client = cluster.node().client();
     let (events, mut seen) = mpsc::unbounded_channel();
     let leading = tokio::spawn(async move {
         let task = |lock: std::sync::Arc<quorate::Lock>| {
@@ -360,37 +362,30 @@ async fn a_led_task_is_cancelled_at_a_loss_and_ends_with_its_node() {
                 std::future::pending::<()>().await;
             }
         };
-        client.lead("job", SHORT_TTL, task).await
+        client.lead("job", LONG_TTL, task).await
     });
     let first = completes(seen.recv()).await.unwrap().expect("a start");
-    // The lock is lost, and cannot be acquired.
-    let other = site.client();
-    run(&other, "CONFIG SET maxmemory 1").await;
-    run(&other, "FLUSHALL").await;
+    cluster.advance(LONG_TTL).await;
     assert_eq!(completes(seen.recv()).await, Some(None));
-    until(async || other.call::<String>(("INFO", "errorstats")).await.unwrap().contains("errorstat_OOM"))
-        .await;
-    run(&other, "CONFIG SET maxmemory 0").await;
     assert!(completes(seen.recv()).await.unwrap().expect("a start") > first);
 
-    site.stop().await;
+    cluster.node().stop().await;
     assert_eq!(completes(leading).await.unwrap().unwrap_err().kind(), CallErrorKind::Stopped);
     assert_eq!((seen.recv().await, seen.recv().await), (Some(None), None));
 }
 
 #[tokio::test]
 async fn a_led_task_is_cancelled_before_its_transaction_reports_the_loss() {
-    let site = Site::single().await;
-    let (client, starts) = (&site.client(), &std::cell::Cell::new(0));
+    let cluster = &cluster(1).await;
+    let (client, starts) = (cluster.node().client(), &std::cell::Cell::new(0));
     let task = |lock: std::sync::Arc<quorate::Lock>| async move {
         if starts.replace(starts.get() + 1) == 0 {
-            run(client, "FLUSHALL").await;
+            cluster.advance(LONG_TTL).await;
         }
         lock.atomic::<(u32,)>([("INCR", "runs")]).await
     };
     assert_eq!(completes(client.lead("job", LONG_TTL, task)).await, Ok(Ok((1,))));
     assert_eq!(starts.get(), 2);
-    site.stop().await;
 }
 
 #[tokio::test]

@@ -5,10 +5,12 @@ mod client;
 mod connections;
 mod direct_reads;
 mod locks;
+mod modes;
 mod server;
 mod sharing;
 mod site;
 mod start;
+mod stop;
 mod subscriptions;
 mod testing;
 mod typed;
@@ -19,7 +21,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate::{ClientError, Components, Error, Membership, Node, NodeBuilder, NodeOptions, Phase};
+use quorate::{Components, Error, Membership, Node, NodeBuilder, NodeOptions, Phase};
 
 /// Returns the options of a single-node cluster with a new data directory.
 fn single_node(name: &str) -> NodeOptions {
@@ -66,6 +68,8 @@ async fn the_builder_rejects_what_the_server_rejects() {
     unlisted.membership = Membership::Static { number: 4, peers: [(1, "127.0.0.1:1".into())].into() };
     for (builder, expected) in [
         (unlisted.into(), "peers: this node (node 4) is not in the list"),
+        (builder().secret(""), "secret: the secret is too short: expected at least 16 bytes"),
+        (builder().secret("fifteen letters"), "secret: the secret is too short"),
         (builder().leader_priority(101), "leader-priority: 101 is out of range: must be from 0 to 100"),
         (
             builder().heartbeat(Duration::from_millis(4)),
@@ -126,7 +130,7 @@ async fn a_client_waits_for_an_element_of_a_list() {
     assert_eq!(at_once, Some(("queue".into(), "b".into())));
     producer.set("queue", "text").await.expect("it is set");
     let refused = producer.blpop(&["queue"], None).await.expect_err("it is no list");
-    assert!(matches!(&refused, ClientError::Reply(text) if text.starts_with("WRONGTYPE")), "{refused}");
+    assert_eq!(refused.code(), Some("WRONGTYPE"));
     node.stop().await;
 }
 

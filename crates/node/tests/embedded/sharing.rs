@@ -7,28 +7,20 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorate::{Client, ClientError, NodeBuilder, Value};
+use quorate::{CallError, CallErrorKind, Client, NodeBuilder, Value};
 
-use crate::site::{Site, completes, crash, run};
+use crate::site::{Site, completes, crash, queued, run};
 
-/// Queues commands behind a watch, as if tasks had sent them at once, and releases them after `meanwhile`.
-async fn together(
-    client: &Client,
-    lines: &[&str],
-    meanwhile: impl Future,
-) -> Vec<Result<Value, ClientError>> {
-    let watch = client.watch(&["gate"]).await.unwrap();
+/// Runs commands as if tasks had sent them at once, after `meanwhile`.
+async fn together(client: &Client, lines: &[&str], meanwhile: impl Future) -> Vec<Result<Value, CallError>> {
     let commands: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
-    let mut calls: Vec<_> = commands.iter().map(|args| Box::pin(client.execute(args))).collect();
-    assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
-    meanwhile.await;
-    drop(watch);
-    completes(join_all(calls)).await
+    completes(join_all(queued(client, commands.iter().map(|args| client.execute(args)), meanwhile).await))
+        .await
 }
 
 #[tokio::test]
 async fn a_reply_does_not_keep_those_of_other_calls() {
-    let site = Site::single().await;
+    let site = Site::start(1, NodeBuilder::from).await;
     run(&site.client(), "MSET a 1 b 2").await;
     let replies = together(&site.client(), &["GET a", "MGET a b"], async {}).await;
     assert_matches!(&replies[0], Ok(Value::Bulk(text)) if text.is_unique());
@@ -62,17 +54,17 @@ async fn a_read_does_not_share_the_unknown_outcome_of_a_write() {
     let outage = async { join_all(nodes[1..].iter().map(|node| crash(node))).await };
     let replies = together(&nodes[0].client(), &["INCR n", "GET a", "INCR n", "GET b"], outage).await;
     for read in [&replies[1], &replies[3]] {
-        assert!(read.as_ref().is_err_and(ClientError::had_no_effect), "{replies:?}");
+        assert!(read.as_ref().is_err_and(|error| error.kind() == CallErrorKind::Retry), "{replies:?}");
     }
     crash(nodes[0]).await;
 }
 
 #[tokio::test]
 async fn a_failed_read_is_not_repeated_behind_a_successful_write() {
-    let site = Site::single().await;
+    let site = Site::start(1, NodeBuilder::from).await;
     let lines = ["MSET a 1 b 2", "LLEN a", "DEL a", "LLEN b", "LPOP b", "LLEN b", "GET b"];
     let replies = together(&site.client(), &lines, async {}).await;
-    let codes = Vec::from_iter(replies.iter().map(|reply| reply.as_ref().err().map(ClientError::code)));
+    let codes = Vec::from_iter(replies.iter().map(|reply| reply.as_ref().err().map(CallError::code)));
     let wrong = Some(Some("WRONGTYPE"));
     assert_eq!(codes, [None, wrong, None, wrong, wrong, wrong, None]);
     site.stop().await;
@@ -80,7 +72,7 @@ async fn a_failed_read_is_not_repeated_behind_a_successful_write() {
 
 #[tokio::test]
 async fn mixed_reads_and_writes_share_log_entries() {
-    let site = Site::single().await;
+    let site = Site::start(1, NodeBuilder::from).await;
     let before = site.nodes[0].applied();
     let replies = together(&site.client(), &["INCR n", "GET n"].repeat(500), async {}).await;
     for (count, pair) in (1_i64..).zip(replies.chunks(2)) {
@@ -92,9 +84,9 @@ async fn mixed_reads_and_writes_share_log_entries() {
 }
 
 #[tokio::test]
-async fn a_turn_does_not_wake_all_queued_watches() {
+async fn a_watch_does_not_wake_all_others() {
     const TASKS: usize = 300;
-    let site = Site::single().await;
+    let site = Site::start(1, NodeBuilder::from).await;
     let client = Arc::new(site.client());
     let tasks = (0..TASKS).map(|_| {
         let (client, mut polls) = (client.clone(), 0_usize);
@@ -115,29 +107,23 @@ async fn a_turn_does_not_wake_all_queued_watches() {
 
 #[tokio::test]
 async fn calls_behind_cancelled_blocking_calls_run() {
-    let site = Site::single().await;
+    let site = Site::start(1, NodeBuilder::from).await;
     let client = site.client();
     for order in [[0, 1, 2], [2, 1, 0], [1, 0, 2]] {
-        let watch = client.watch(&["gate"]).await.unwrap();
-        let (mut pops, mut reads) = (Vec::new(), Vec::new());
-        for _ in 0..3 {
-            let (mut pop, mut read) = (Box::pin(client.blpop(&["empty"], None)), Box::pin(client.get("key")));
-            assert!(pop.as_mut().now_or_never().is_none() && read.as_mut().now_or_never().is_none());
-            pops.push(Some(pop));
-            reads.push(read);
-        }
+        let pop = || client.execute(&["BLPOP", "empty", "0"]);
+        let calls = (0..3).flat_map(|_| [pop(), client.execute(&["GET", "key"])]);
+        let mut calls = Vec::from_iter(queued(&client, calls, async {}).await.into_iter().map(Some));
         for index in order {
-            pops[index] = None;
+            calls[2 * index] = None;
         }
-        drop(watch);
-        assert_eq!(completes(join_all(reads)).await, [Ok(None), Ok(None), Ok(None)]);
+        assert_eq!(completes(join_all(calls.into_iter().flatten())).await, vec![Ok(Value::Null); 3]);
     }
     site.stop().await;
 }
 
 #[tokio::test]
 async fn reads_of_unpredictable_size_do_not_share_the_memory_of_a_group() {
-    let site = Site::single().await;
+    let site = Site::start(1, NodeBuilder::from).await;
     let before = site.nodes[0].applied();
     let replies = together(&site.client(), &["INCR n", "EVAL_RO return(1) 0"].repeat(10), async {}).await;
     assert!(replies.iter().all(Result::is_ok), "{replies:?}");

@@ -1,8 +1,11 @@
 //! Clusters in one process, and wait conditions.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorate::{Client, Components, Membership, Node, NodeBuilder, NodeOptions, Phase, Value};
 use quorate_testkit::process::free_ports;
@@ -10,6 +13,9 @@ use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::coop::unconstrained;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -38,6 +44,28 @@ impl Site {
         Site { nodes, dir }
     }
 
+    /// Starts three nodes. The first is a follower, and receives nothing from the others while the link is `false`. So its
+    /// writes commit, but it gets no replies.
+    pub(crate) async fn with_link() -> (Site, watch::Sender<bool>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (relayed, (link, is_up)) = (listener.local_addr().unwrap().to_string(), watch::channel(true));
+        let listener = RefCell::new(Some(listener));
+        let site = Site::start(3, |mut options| {
+            let Membership::Static { number, peers } = &mut options.membership else { unreachable!() };
+            peers.insert(1, relayed.clone());
+            if *number != 1 {
+                return NodeBuilder::from(options).leader_priority(100);
+            }
+            tokio::spawn(relay(listener.take().unwrap(), options.peer_bind.clone(), is_up.clone()));
+            NodeBuilder::from(options).announce_peer(&relayed)
+        })
+        .await;
+        let first = &site.nodes[0];
+        until(async || first.report().leader.is_some_and(|leader| leader != first.id().unwrap().0)).await;
+        run(&site.client(), "SET link up").await;
+        (site, link)
+    }
+
     /// Returns a new client of the first node.
     pub(crate) fn client(&self) -> Client {
         self.nodes[0].client()
@@ -45,6 +73,29 @@ impl Site {
 
     pub(crate) async fn stop(&self) {
         join_all(self.nodes.iter().map(Node::stop)).await;
+    }
+}
+
+async fn relay(listener: TcpListener, target: String, is_up: watch::Receiver<bool>) {
+    while let Ok((mut inbound, _)) = listener.accept().await {
+        let Ok(mut outbound) = TcpStream::connect(&target).await else { continue };
+        let mut is_up = is_up.clone();
+        tokio::spawn(async move {
+            inbound.set_nodelay(true).and_then(|()| outbound.set_nodelay(true)).unwrap();
+            let ((mut requests, mut to_peer), (mut replies, mut to_node)) =
+                (inbound.split(), outbound.split());
+            let gated = async {
+                let mut buffer = vec![0; 64 << 10];
+                while let Ok(count @ 1..) = requests.read(&mut buffer).await
+                    && is_up.wait_for(|is_up| *is_up).await.is_ok()
+                    && to_node.write_all(&buffer[..count]).await.is_ok()
+                {}
+            };
+            tokio::select! {
+                () = gated => {}
+                _ = tokio::io::copy(&mut replies, &mut to_peer) => {}
+            }
+        });
     }
 }
 
@@ -116,6 +167,26 @@ pub(crate) async fn until(mut condition: impl AsyncFnMut() -> bool) {
         }
     })
     .await;
+}
+
+/// Queues calls behind one that never ends, as if tasks had sent them at once, and releases them after `meanwhile`.
+pub(crate) async fn queued<F: Future>(
+    client: &Client,
+    calls: impl IntoIterator<Item = F>,
+    meanwhile: impl Future,
+) -> Vec<Pin<Box<F>>> {
+    let mut gate = Box::pin(client.execute(&["DEBUG", "SLEEP", "3600"]));
+    // The first poll may only yield to other tasks.
+    assert!((0..2).all(|_| unconstrained(&mut gate).now_or_never().is_none()));
+    let mut calls = Vec::from_iter(calls.into_iter().map(Box::pin));
+    assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
+    meanwhile.await;
+    calls
+}
+
+pub(crate) async fn until_blocked(client: &Client, count: usize) {
+    let line = format!("\nblocked_clients:{count}\r");
+    until(async || run(client, "INFO clients").await.as_str().unwrap().contains(&line)).await;
 }
 
 pub(crate) async fn until_subscribers(client: &Client, channel: &str, count: i64) {

@@ -2,14 +2,18 @@
 
 use std::fs;
 use std::path::Path;
+use std::pin::pin;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use quorate::{Components, Membership, Node, NodeBuilder, NodeOptions, Phase};
 use quorate_tls::{Authority, Identity};
 use tempfile::TempDir;
-use tracing::instrument::WithSubscriber;
 
 use crate::single_node;
 use crate::site::{Site, completes, crash, crashable, free_peers, until};
+
+const SECRET: &str = "sixteen letters!";
 
 fn with_wildcard_bind(options: NodeOptions) -> NodeBuilder {
     NodeBuilder::new(options.data_dir, options.membership, options.peer_bind.replace("127.0.0.1", "0.0.0.0"))
@@ -114,7 +118,7 @@ async fn opening_quarantined_data_is_an_error() {
 
 #[tokio::test]
 async fn a_wildcard_address_is_not_advertised() {
-    let site = Site::start(1, |options| with_wildcard_bind(options).secret("for the test")).await;
+    let site = Site::start(1, |options| with_wildcard_bind(options).secret(SECRET)).await;
     let members = site.nodes[0].status().await.nodes;
     let expected = format!("127.0.0.1:{}", site.nodes[0].peer_addr().port());
     assert_eq!(Vec::from_iter(members.into_values().map(|member| member.addresses.peer)), [expected]);
@@ -122,16 +126,50 @@ async fn a_wildcard_address_is_not_advertised() {
 }
 
 #[tokio::test]
-async fn only_a_public_peer_port_without_a_secret_is_warned_of() {
-    let warns = async |builder: NodeBuilder| {
-        let log = tempfile::NamedTempFile::new().unwrap();
-        let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
-        builder.start(Components::real()).with_subscriber(subscriber).await.unwrap().stop().await;
-        fs::read_to_string(log).unwrap().contains("set a secret")
+async fn a_public_peer_port_needs_a_secret() {
+    let mut options = single_node("public");
+    options.peer_bind = options.peer_bind.replace("127.0.0.1", "0.0.0.0");
+    let error = Node::start(options.clone(), Components::real()).await.unwrap_err();
+    assert!(error.to_string().ends_with("set a secret or peer TLS"), "{error}");
+    let empty = NodeOptions { secret: Some(Vec::new()), ..options.clone() };
+    assert!(Node::start(empty, Components::real()).await.unwrap_err().to_string().contains("too short"));
+    assert!(!options.data_dir.exists());
+    options.secrets.add(SECRET.into()).unwrap();
+    Node::start(options, Components::real()).await.unwrap().stop().await;
+}
+
+#[tokio::test]
+async fn a_start_waits_for_a_quorum_beyond_hold_max() {
+    let (peers, dir) = (free_peers(3), TempDir::new().unwrap());
+    let start = async |number: u32| {
+        let membership = Membership::Static { number, peers: peers.clone() };
+        let builder = NodeBuilder::new(dir.path().join(number.to_string()), membership, &peers[&number]);
+        builder
+            .segment_bytes(1 << 20)
+            .hold_max(Duration::from_secs(1))
+            .start(Components::real())
+            .await
+            .unwrap()
     };
-    assert!(warns(with_wildcard_bind(single_node("public"))).await);
-    assert!(!warns(with_wildcard_bind(single_node("secret")).secret("for the test")).await);
-    assert!(!warns(single_node("loopback").into()).await);
+    let nodes = [start(1).await, start(2).await, start(3).await];
+    assert!(completes(join_all(nodes.iter().map(Node::serving))).await.iter().all(Result::is_ok));
+    join_all(nodes.iter().map(Node::stop)).await;
+
+    let first = start(1).await;
+    let (mut serving, mut phase) = (pin!(first.serving()), first.phase());
+    let without_quorum = async {
+        phase.wait_for(|phase| matches!(phase, Phase::Serving)).await.unwrap();
+        first.client().get("key").await.unwrap_err()
+    };
+    tokio::select! {
+        result = &mut serving => panic!("{result:?}"),
+        _ = completes(without_quorum) => {}
+    }
+    let second = start(2).await;
+    completes(serving).await.unwrap();
+    second.stop().await;
+    let (serving, ()) = tokio::join!(biased; completes(first.serving()), first.stop());
+    assert!(serving.is_err(), "the quorum is gone again");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Pub/Sub as a stream.
 
 use futures_util::{FutureExt, StreamExt};
-use quorate::{NodeBuilder, SubscriptionError};
+use quorate::CallErrorKind::{Gap, Stopped};
+use quorate::NodeBuilder;
 
 use crate::site::{Site, completes, run, until_subscribers};
 
@@ -27,7 +28,7 @@ async fn messages_of_all_nodes_arrive_in_order() {
     assert_eq!(client.subscribe(&[""; 0]).await.unwrap_err().code(), Some("ERR"));
 
     let (rest, ()) = tokio::join!(completes(patterns.collect::<Vec<_>>()), site.stop());
-    assert_eq!(rest, [Err(SubscriptionError::Stopped)]);
+    assert!(matches!(&rest[..], [Err(error)] if error.kind() == Stopped), "{rest:?}");
 }
 
 #[tokio::test]
@@ -53,8 +54,8 @@ async fn only_a_subscriber_that_falls_behind_has_a_gap() {
         client.execute(&["PUBLISH", "news", &payload]).await.unwrap();
         assert_eq!(completes(fast.recv()).await.unwrap().payload, payload);
     }
-    assert_eq!(slow.next().await, Some(Err(SubscriptionError::Gap)));
-    assert_eq!((slow.next().await, slow.recv().await), (None, Err(SubscriptionError::Gap)));
+    assert_eq!(slow.next().await.unwrap().unwrap_err().kind(), Gap);
+    assert_eq!((slow.next().await, slow.recv().await.unwrap_err().kind()), (None, Gap));
     until_subscribers(&client, "news", 1).await;
     site.stop().await;
 }
@@ -69,6 +70,6 @@ async fn no_message_follows_a_gap() {
     let mut new = client.subscribe(&["news"]).await.unwrap();
     run(&client, "PUBLISH news later").await;
     assert_eq!(completes(new.recv()).await.unwrap().payload, "later");
-    assert_eq!(completes(old.recv()).await, Err(SubscriptionError::Gap));
+    assert_eq!(completes(old.recv()).await.unwrap_err().kind(), Gap);
     site.stop().await;
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate::testing::cluster;
 use quorate::{CallError, CallErrorKind};
 
-use crate::site::completes;
+use crate::site::{completes, until_subscribers};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -54,6 +54,40 @@ async fn the_first_node_and_its_writes_survive_each_crash_of_the_leader() {
         assert!(crashed.readiness().is_err());
     }
     assert_eq!(client.call(("GET", "writes")).await, Ok(2));
+}
+
+#[tokio::test]
+async fn any_node_can_crash_and_restart_with_its_data() {
+    let mut cluster = cluster(3).await;
+    let old = cluster.node().client();
+    assert_eq!(old.incr("writes", 1).await, Ok(1));
+    cluster.crash(0).await;
+    cluster.advance(DAY).await;
+    assert_eq!(cluster.nodes()[1].client().incr("writes", 1).await, Ok(2));
+    assert_eq!(cluster.restart(0).await.client().incr("writes", 1).await, Ok(3));
+    assert_eq!(old.get("writes").await.unwrap_err().kind(), CallErrorKind::Stopped);
+    assert_eq!(cluster.restart(1).await.client().incr("writes", 1).await, Ok(4), "a running node too");
+
+    for index in 0..3 {
+        cluster.crash(index).await;
+    }
+    assert!(cluster.restart(2).await.readiness().is_err());
+    assert_eq!(cluster.restart(0).await.client().incr("writes", 1).await, Ok(5));
+}
+
+#[tokio::test]
+async fn advancing_the_time_wakes_the_waiter_for_a_crashed_holder() {
+    let cluster = cluster(3).await;
+    let (held, client) =
+        (cluster.nodes()[1].client().lock("job", DAY).await.unwrap(), cluster.node().client());
+    let fail = async {
+        until_subscribers(&client, "quorate:lock:job", 1).await;
+        cluster.crash(1).await;
+        assert!(client.try_lock("job", DAY).await.unwrap().is_none(), "a crash releases nothing");
+        cluster.advance(DAY).await;
+    };
+    let (next, ()) = tokio::join!(completes(client.lock("job", DAY)), fail);
+    assert!(next.unwrap().token() > held.token());
 }
 
 #[tokio::test(start_paused = true)]

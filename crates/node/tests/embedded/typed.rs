@@ -9,7 +9,7 @@ use quorate::CallErrorKind::{Conversion, HasWritten, Rejected, Retry, Stopped, U
 use quorate::{CallError, CallErrorKind, Json, NodeBuilder, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::site::{Site, completes, crash, run, until};
+use crate::site::{Site, completes, crash, queued, run, until};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Session {
@@ -26,7 +26,7 @@ async fn the_replies_of_every_data_type_convert() -> Result<(), CallError> {
     let client = site.client();
     let session = Session { user: "ada".into() };
     assert!(client.call::<bool>(("SET", "session", Json(&session), "NX")).await?);
-    assert!(!client.call::<bool>(("SET", "session", "", Some("NX"))).await?);
+    assert!(!client.call::<bool>(("SET", "session", "", "NX")).await?);
     assert_eq!(client.call(("MGET", ["session", "none"])).await, Ok(vec![Some(Json(session)), None]));
 
     let fields = BTreeMap::from([("a".to_owned(), 1_u64), ("b".to_owned(), u64::MAX)]);
@@ -70,14 +70,57 @@ async fn a_wrong_type_names_the_command_and_both_types() {
 }
 
 #[tokio::test]
+async fn a_failed_conversion_keeps_the_reply_and_shows_none_of_it() {
+    let site = Site::single().await;
+    let client = site.client();
+    let () = client.call(("RPUSH", "jobs", Json(7), Json("private"))).await.unwrap();
+    let error = client.call::<Vec<Json<u32>>>(("LPOP", "jobs", 10)).await.unwrap_err();
+    let popped = Value::Array(vec![Value::Bulk("7".into()), Value::Bulk(r#""private""#.into())]);
+    assert_eq!((error.kind(), error.reply()), (Conversion, Some(&popped)));
+    assert!(!format!("{error} {error:?}").contains("private"), "{error:?}");
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn the_type_of_a_full_queue_works_for_an_empty_one() -> Result<(), CallError> {
+    let site = Site::single().await;
+    let client = site.client();
+    let () = client.call(("XGROUP", "CREATE", "stream", "workers", 0, "MKSTREAM")).await?;
+    assert_eq!(client.call(("LPOP", "list", 10)).await, Ok(Vec::<String>::new()));
+    assert_eq!(client.call(("ZPOPMIN", "schedule")).await, Ok(None::<(String, f64)>));
+    let streams: HashMap<String, Value> =
+        client.call(("XREADGROUP", "GROUP", "workers", "a", "STREAMS", "stream", ">")).await?;
+    assert!(streams.is_empty());
+    // These still tell a missing value from an empty one.
+    assert_eq!(client.call(("LPOP", "list", 10)).await, Ok(None::<Vec<String>>));
+    assert_eq!(client.call(("LRANGE", "list", 0, -1)).await, Ok(Some(Vec::<String>::new())));
+    assert_eq!(client.call::<String>(("GET", "none")).await.unwrap_err().kind(), Conversion);
+    site.stop().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_transaction_that_finds_the_memory_full_may_be_retried() {
+    let site = Site::start(1, NodeBuilder::from).await;
+    let client = site.client();
+    run(&client, "CONFIG SET maxmemory 2mb").await;
+    // Both are admitted while there is room.
+    let transactions = (0..2).map(|_| client.atomic::<()>([("SETBIT", "large", 32_000_000, 1)]));
+    let mut results = completes(join_all(queued(&client, transactions, async {}).await)).await;
+    let error = results.pop().unwrap().unwrap_err();
+    assert!(error.reply().unwrap().as_error().unwrap().starts_with(b"EXECABORT"), "{error}");
+    assert_eq!((error.kind(), error.code(), results.pop()), (Retry, Some("OOM"), Some(Ok(()))));
+    site.stop().await;
+}
+
+#[tokio::test]
 async fn an_error_tells_whether_the_call_has_written() {
     let site = Site::single().await;
     let client = site.client();
     let returned = "redis.call('INCR', 'runs') return redis.error_reply('MINE too late')";
     let error = client.call::<()>(("EVAL", returned, 0)).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (HasWritten, Some("MINE")));
-    let untyped = client.execute(&["EVAL", returned, "0"]).await.unwrap_err();
-    assert_eq!((untyped.to_string().as_str(), untyped.had_no_effect()), ("MINE too late", true));
+    assert_eq!(client.execute(&["EVAL", returned, "0"]).await, Err(error));
 
     for (script, expected) in [
         ("redis.call('INCR', 'runs') error('raised')", HasWritten),
@@ -91,7 +134,12 @@ async fn an_error_tells_whether_the_call_has_written() {
     assert_eq!(kind(client.call(("LLEN", "runs")).await), Rejected);
     assert_eq!(kind(client.call(Vec::<String>::new()).await), Rejected);
 
-    assert_eq!(kind(client.atomic((("INCR", "runs"), ("LLEN", "runs"))).await), HasWritten);
+    let error = client.atomic::<()>((("INCR", "runs"), ("LLEN", "runs"))).await.unwrap_err();
+    assert_eq!(
+        (error.kind(), &error.reply().unwrap().as_array().unwrap()[0]),
+        (HasWritten, &Value::Integer(5))
+    );
+    assert_eq!(kind(client.atomic((("GET", "runs"), ("LLEN", "runs"), ("LPOP", "runs"))).await), Rejected);
     assert_eq!(kind(client.atomic((("INCR", "runs"), ("LLEN",))).await), Rejected);
     assert_eq!(kind(client.atomic((("INCR", "runs"), ("exec",))).await), Rejected);
     assert_eq!(client.call(("GET", "runs")).await, Ok(5));
@@ -115,7 +163,7 @@ async fn an_error_tells_an_outage_from_a_stop() {
     crash(&site.nodes[0]).await;
     assert_eq!(kind(client.call(("GET", "key")).await), Stopped);
     assert_eq!(kind(client.atomic([("SET", "key", 1)]).await), Stopped);
-    assert_eq!(kind(client.subscribe(&["news"]).await.map(drop).map_err(CallError::from)), Stopped);
+    assert_eq!(kind(client.subscribe(&["news"]).await.map(drop)), Stopped);
 }
 
 #[tokio::test]
@@ -142,15 +190,15 @@ async fn an_optimistic_attempt_without_a_conflict_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn commands_that_have_run_without_their_multi_are_not_reported_as_rejected() {
+async fn no_command_runs_without_its_multi() {
     let site = Site::single().await;
     let client = site.client();
     run(&client, "ACL SETUSER plain on nopass ~counter +@all -multi").await;
     run(&client, "AUTH plain any").await;
     assert_eq!(kind(client.atomic([("INCR", "forbidden")]).await), Rejected);
-    assert_eq!(kind(client.atomic([("INCR", "counter")]).await), HasWritten);
-    assert!(!client.transaction([["INCR", "counter"]]).await.unwrap_err().had_no_effect());
-    assert_eq!(client.call(("GET", "counter")).await, Ok(2));
+    assert_eq!(kind(client.atomic([("INCR", "counter")]).await), Rejected);
+    assert_eq!(client.transaction([["INCR", "counter"]]).await.unwrap_err().code(), Some("NOPERM"));
+    assert_eq!(client.call(("INCR", "counter")).await, Ok(1));
     site.stop().await;
 }
 

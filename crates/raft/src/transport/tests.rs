@@ -198,7 +198,7 @@ async fn only_members_of_the_cluster_get_beyond_the_admin_channel() {
 async fn a_node_without_identity_remembers_members_that_know_the_secret() {
     let with = |secret: &str| {
         let options = TransportOptions::default();
-        options.secrets.add(secret.as_bytes().to_vec());
+        options.secrets.add(format!("{secret:16}").into()).unwrap();
         options
     };
     let (blank, _) = node(PeerIdentity::default(), with("the secret")).await;

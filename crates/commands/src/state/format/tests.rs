@@ -48,6 +48,7 @@ fn sample() -> State {
         state.waiters.add_sample(&mut state.keyspace, ticket as u64 + 7, &args, keys);
     }
     state.deliveries.add_samples();
+    state.add_sample_locks();
     for number in 0..100 {
         let key = format!("key:{number}");
         let db = state.keyspace.db_mut(DbIndex::ZERO);
@@ -86,6 +87,7 @@ fn the_digest_covers_every_part() {
         State { subscriptions: Subscriptions::default(), ..sample() }.digest(),
         State { waiters: Waiters::default(), ..sample() }.digest(),
         State { deliveries: PendingDeliveries::default(), ..sample() }.digest(),
+        State { locks: LockTable::default(), ..sample() }.digest(),
         State { keyspace: Keyspace::new(Seed([3; 16])), ..sample() }.digest(),
     ];
     for (i, digest) in digests.iter().enumerate() {
@@ -123,6 +125,8 @@ fn invalid_snapshots_are_rejected() {
     assert_matches!(State::decode(&blocks[1..]), Err(DecodeError::NoSnapshot));
     assert_matches!(State::decode(&blocks[..0]), Err(DecodeError::NoSnapshot));
     assert_matches!(State::decode(&blocks[..2]), Err(DecodeError::Keyspace(_)));
+    let without_end = blocks.iter().filter(|block| block[0] != LOCKS || block.len() > BLOCK_BYTES_FULL);
+    assert_matches!(State::decode(without_end), Err(DecodeError::Locks));
     let mut later = blocks;
     later[0][5] = 8;
     assert_matches!(State::decode(&later), Err(DecodeError::Version { found: 8 }));

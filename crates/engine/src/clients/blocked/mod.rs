@@ -67,7 +67,9 @@ pub enum Wake {
         /// The deadline, if there is one.
         deadline: Option<Millis>,
     },
-    /// The outcome is unknown: a snapshot skipped the entry with the reply, or the node is stopping.
+    /// The node is stopping, and nothing was popped for the client.
+    Dismissed,
+    /// The outcome is unknown: a snapshot skipped the entry with the reply, or the node has stopped.
     Unknown,
 }
 
@@ -290,7 +292,7 @@ impl<'a> UnblockContext<'a> {
         let outcome = match outcome {
             UnblockOutcome::Reply(_) if style.silent => Wake::Reply { reply: Bytes::new(), is_marked: false },
             UnblockOutcome::Reply(reply) => Wake::Reply { reply, is_marked: self.has_pushes },
-            UnblockOutcome::Lost if self.clients.is_closing() => Wake::Unknown,
+            UnblockOutcome::Lost if self.clients.is_closing() => Wake::Dismissed,
             UnblockOutcome::Lost => Wake::Lost { deadline: waiter.deadline },
         };
         let is_marked = matches!(outcome, Wake::Reply { is_marked: true, .. });

@@ -1,135 +1,94 @@
-//! The commands behind a lock. The layout is stored data, and applications of the previous release share it.
-//!
-//! All locks are fields of the hash `quorate:locks` in database 0. The field `lock:NAME` has the holder's id and a TTL, and
-//! `token` has the last fencing token. The key is never evicted. A release is published to the channel
-//! `quorate:lock:NAME`. An acquisition creates and deletes the key `quorate:locks:lock:NAME`, so that a transaction can
-//! watch one lock.
+//! One contender's requests for a lock. Except for [`Claim::guard`], they run on the node's runtime.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use quorate_commands::LOCKS_KEY;
-use quorate_engine::{Node, random_seed};
-use quorate_resp::Value;
+use quorate_commands::locks::{LockAction, LockRequest};
+use quorate_engine::group::Watched;
+use quorate_engine::{ExecuteError, Node, random_seed};
 
 use super::Moment;
-use crate::client::{Client, ClientError, Watch};
-
-/// Returns a token, or the other holder's remaining milliseconds, negated. A token is at least the cluster time in
-/// microseconds, so that tokens also rise after the hash was deleted or restored from a backup.
-const ACQUIRE: &str = "
-local left = redis.call('HPTTL', KEYS[1], 'FIELDS', 1, ARGV[1])[1]
-if left ~= -2 and redis.call('HGET', KEYS[1], ARGV[1]) ~= ARGV[2] then
-    return left < 0 and -ARGV[3] or -left
-end
-local time = redis.call('TIME')
-local token = math.max((redis.call('HGET', KEYS[1], 'token') or 0) + 1, time[1] * 1000000 + time[2])
-redis.call('HSET', KEYS[1], 'token', string.format('%.0f', token), ARGV[1], ARGV[2])
-redis.call('HPEXPIRE', KEYS[1], ARGV[3], 'FIELDS', 1, ARGV[1])
-redis.call('SET', KEYS[1] .. ':' .. ARGV[1], '')
-redis.call('DEL', KEYS[1] .. ':' .. ARGV[1])
-return token";
-
-const RENEW: &str = "#!lua flags=allow-oom
-if redis.call('HGET', KEYS[1], ARGV[1]) ~= ARGV[2] then return 0 end
-return redis.call('HPEXPIRE', KEYS[1], ARGV[3], 'FIELDS', 1, ARGV[1])[1]";
-
-const RELEASE: &str = "#!lua flags=allow-oom
-if redis.call('HGET', KEYS[1], ARGV[1]) ~= ARGV[2] then return 0 end
-redis.call('HDEL', KEYS[1], ARGV[1])
-return redis.call('PUBLISH', 'quorate:' .. ARGV[1], '')";
+use crate::client::CallError;
 
 /// The result of an attempt to acquire a lock.
 pub(super) enum Attempt {
-    Acquired { token: u64, sent: Moment },
-    Held { remaining: Duration },
+    Acquired {
+        token: u64,
+        sent: Moment,
+    },
+    Held {
+        remaining: Duration,
+        sent: Moment,
+    },
+    /// The contender has stopped waiting.
+    Left,
 }
 
 /// One contender for a lock. Dropping it releases the lock in the background.
 pub(super) struct Claim {
-    client: Client,
-    field: Vec<u8>,
-    holder: String,
+    pub(super) node: Arc<Node>,
+    pub(super) name: Arc<[u8]>,
+    holder: Arc<[u8]>,
     pub(super) ttl: Duration,
     /// Whether the lock may be stored under this holder's id.
     may_hold: AtomicBool,
 }
 
 impl Claim {
-    pub(super) fn new(client: Client, name: &[u8], ttl: Duration) -> Claim {
-        let holder = format!("{}-{:016x}", client.connection.node.run_id(), random_seed());
-        Claim { client, field: [b"lock:", name].concat(), holder, ttl, may_hold: AtomicBool::new(false) }
+    pub(super) fn new(node: Arc<Node>, name: &[u8], ttl: Duration) -> Claim {
+        let holder = format!("{}-{:016x}", node.run_id(), random_seed()).into_bytes().into();
+        Claim { node, name: name.into(), holder, ttl, may_hold: AtomicBool::new(false) }
     }
 
-    pub(super) fn node(&self) -> &Node {
-        &self.client.connection.node
-    }
-
-    pub(super) fn client(&self) -> &Client {
-        &self.client
-    }
-
-    pub(super) fn release_channel(&self) -> Vec<u8> {
-        [b"quorate:", &self.field[..]].concat()
-    }
-
-    pub(super) async fn acquire(&self) -> Result<Attempt, ClientError> {
+    pub(super) async fn acquire(&self) -> Result<Attempt, CallError> {
         self.may_hold.store(true, Relaxed);
-        let sent = Moment::now(self.node().clock());
-        let reply = self.run(ACQUIRE).await?;
-        if reply > 0 {
-            return Ok(Attempt::Acquired { token: reply.unsigned_abs(), sent });
+        let sent = Moment::now(self.node.clock());
+        // Dropping the claim undoes an attempt whose outcome is unknown.
+        let result = self.run(LockAction::Acquire).await.map_err(|error| self.error(error, false))?;
+        if result > 0 {
+            return Ok(Attempt::Acquired { token: result.unsigned_abs(), sent });
         }
         self.may_hold.store(false, Relaxed);
-        Ok(Attempt::Held { remaining: Duration::from_millis(reply.unsigned_abs() + 1) })
+        Ok(Attempt::Held { remaining: Duration::from_millis(result.unsigned_abs() + 1), sent })
     }
 
     /// Returns whether this contender still had the lock.
-    pub(super) async fn renew(&self) -> Result<bool, ClientError> {
-        Ok(self.run(RENEW).await? == 1)
+    pub(super) async fn renew(&self) -> Result<bool, ExecuteError> {
+        Ok(self.run(LockAction::Renew).await? == 1)
     }
 
-    pub(super) async fn release(&self) -> Result<(), ClientError> {
-        self.run(RELEASE).await?;
+    /// Returns whether this contender still had the lock.
+    pub(super) async fn release(&self) -> Result<bool, CallError> {
+        let result = self.run(LockAction::Release).await.map_err(|error| self.error(error, true))?;
         self.may_hold.store(false, Relaxed);
-        Ok(())
+        Ok(result == 1)
     }
 
     /// If this fails, the lock expires.
     pub(super) fn release_in_background(&self) {
         if self.may_hold.swap(false, Relaxed) {
-            let (client, command) = (self.client.clone(), self.command(RELEASE));
-            self.node().spawn_before_stop(async move { drop(client.execute(&command).await) });
+            let release = self.run(LockAction::Release);
+            self.node.spawn_before_stop(async move { drop(release.await) });
         }
     }
 
-    /// Returns a watch that any later acquisition aborts, or `None` if this contender no longer has the lock.
-    pub(super) async fn watch(&self) -> Result<Option<Watch<'static>>, ClientError> {
-        let own_key = [LOCKS_KEY, b":", &self.field].concat();
-        let mut watch = Watch::start(&self.client.clone().connection, &[own_key]).await?;
-        let holder = watch.execute(&[b"HGET", LOCKS_KEY, &self.field]).await?;
-        Ok((holder.as_str() == Some(&self.holder)).then_some(watch))
+    /// Returns a watched key that any later acquisition changes, or `None` if this contender no longer has the lock.
+    pub(super) async fn guard(&self) -> Result<Option<Watched>, CallError> {
+        self.node.lock_guard(&self.name, &self.holder).await.map_err(|error| self.error(error, false))
     }
 
-    async fn run(&self, script: &str) -> Result<i64, ClientError> {
-        match self.client.execute(&self.command(script)).await? {
-            Value::Integer(reply) => Ok(reply),
-            _ => Err(ClientError::Type("an integer")),
+    fn run(&self, action: LockAction) -> impl Future<Output = Result<i64, ExecuteError>> + use<> {
+        let (node, name, holder) = (self.node.clone(), self.name.clone(), self.holder.clone());
+        let ttl_ms = u32::try_from(self.ttl.as_millis()).expect("the TTL was checked");
+        async move { node.change_lock(LockRequest { action, name: &name, holder: &holder, ttl_ms }).await }
+    }
+
+    fn error(&self, error: ExecuteError, may_have_written: bool) -> CallError {
+        match error {
+            ExecuteError::Reply(text) => CallError::of_reply(&self.node, text.into(), false),
+            ExecuteError::Unknown => CallError::unanswered(&self.node, may_have_written),
         }
-    }
-
-    fn command(&self, script: &str) -> [Vec<u8>; 7] {
-        let ttl = self.ttl.as_millis().to_string();
-        [
-            &b"EVAL"[..],
-            script.as_bytes(),
-            b"1",
-            LOCKS_KEY,
-            &self.field,
-            self.holder.as_bytes(),
-            ttl.as_bytes(),
-        ]
-        .map(<[u8]>::to_vec)
     }
 }
 

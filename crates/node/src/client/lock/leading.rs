@@ -17,7 +17,7 @@ impl Client {
     /// starts the task again. When the task finishes, even with an error, the call releases the lock and returns the task's
     /// output. So a task that must outlast outages handles its errors, as below, and does not return them with `?`.
     ///
-    /// Dropping the future releases the lock too. Do that before you stop the node, or the other instances wait for the TTL.
+    /// Dropping the future releases the lock too. So does a graceful stop of the node, once it has cancelled the task.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -46,14 +46,17 @@ impl Client {
     ) -> Result<F::Output, CallError> {
         check_ttl(ttl)?;
         let (name, node) = (name.as_ref(), &self.connection.node);
+        // A graceful stop waits until the task is dropped, because only then may another instance start it.
+        let _delay = node.delay_stop();
         loop {
-            match self.lock(name, ttl).await.map_err(CallError::from) {
+            match self.lock(name, ttl).await {
                 Ok(lock) => {
                     // The task may have kept a clone.
                     let lock = DropGuard::new(Arc::new(lock), |lock| lock.held.give_up());
                     tokio::select! {
                         biased;
                         () = lock.lost() => {}
+                        () = node.leave_signal().cancelled() => {}
                         output = task(Arc::clone(&lock)) => return Ok(output),
                     }
                 }

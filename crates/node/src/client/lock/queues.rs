@@ -4,14 +4,16 @@
 use std::collections::HashMap;
 use std::mem::DropGuard;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
+use quorate_commands::locks::release_channel;
+use quorate_engine::session::{Profile, ReadMode};
 use tokio_util::sync::CancellationToken;
 
 use super::claim::{Attempt, Claim};
-use crate::client::{ClientError, Subscription};
+use crate::client::{CallError, Subscription};
 
 /// tokio's mutex is fair.
 type Queue = tokio::sync::Mutex<Head>;
@@ -25,45 +27,47 @@ struct Head {
     failed: Option<Instant>,
 }
 
-/// The queues that have a waiter, by the lock's channel.
+/// The queues that have a waiter, by the lock's name.
 #[derive(Default)]
 pub(crate) struct LockQueues(Mutex<HashMap<Vec<u8>, Weak<Queue>>>);
 
 impl LockQueues {
-    fn join(&self, channel: &[u8]) -> Arc<Queue> {
+    fn join(&self, name: &[u8]) -> Arc<Queue> {
         let mut queues = self.0.lock();
-        let entry = queues.entry(channel.to_vec()).or_default();
+        let entry = queues.entry(name.to_vec()).or_default();
         let queue = entry.upgrade().unwrap_or_default();
         *entry = Arc::downgrade(&queue);
         queue
     }
 
-    fn leave(&self, channel: &[u8], queue: Arc<Queue>) {
+    fn leave(&self, name: &[u8], queue: Arc<Queue>) {
         drop(queue);
         let mut queues = self.0.lock();
-        if queues.get(channel).is_some_and(|queue| queue.strong_count() == 0) {
-            queues.remove(channel);
+        if queues.get(name).is_some_and(|queue| queue.strong_count() == 0) {
+            queues.remove(name);
         }
     }
-}
 
-/// The result for a waiter that has left the queue without the lock.
-const LEFT: Attempt = Attempt::Held { remaining: Duration::ZERO };
-
-/// Waits until the lock is acquired, or an earlier waiter fails. A cancellation interrupts only the waits, and never an
-/// attempt.
-pub(super) async fn contend(claim: &Claim, cancelled: &CancellationToken) -> Result<Attempt, ClientError> {
-    let joined = Instant::now();
-    let (queues, channel) = (&claim.client().connection.lock_queues, claim.release_channel());
-    let queue = DropGuard::new(queues.join(&channel), |queue| queues.leave(&channel, queue));
-    let Some(mut head) = cancelled.run_until_cancelled(queue.lock()).await else { return Ok(LEFT) };
-    if head.failed.is_some_and(|failed| joined < failed) {
-        // Outside the queue, or each waiter would wait for `hold-max` in turn.
-        drop(head);
-        return claim.acquire().await;
+    /// Waits until the lock is acquired, or an earlier waiter fails. A cancellation interrupts only the waits, and never an
+    /// attempt.
+    pub(super) async fn contend(
+        &self,
+        claim: &Claim,
+        cancelled: &CancellationToken,
+    ) -> Result<Attempt, CallError> {
+        let joined = Instant::now();
+        let queue = DropGuard::new(self.join(&claim.name), |queue| self.leave(&claim.name, queue));
+        let Some(mut head) = cancelled.run_until_cancelled(queue.lock()).await else {
+            return Ok(Attempt::Left);
+        };
+        if head.failed.is_some_and(|failed| joined < failed) {
+            // Outside the queue, or each waiter would wait for `hold-max` in turn.
+            drop(head);
+            return claim.acquire().await;
+        }
+        let result = contend_as_first(claim, &mut head.releases, cancelled).await;
+        result.inspect_err(|_| head.failed = Some(Instant::now()))
     }
-    let result = contend_as_first(claim, &mut head.releases, cancelled).await;
-    result.inspect_err(|_| head.failed = Some(Instant::now()))
 }
 
 /// Makes an attempt after each release or expiry, until the lock is acquired.
@@ -71,26 +75,27 @@ pub(super) async fn contend_as_first(
     claim: &Claim,
     releases: &mut Option<Subscription>,
     cancelled: &CancellationToken,
-) -> Result<Attempt, ClientError> {
+) -> Result<Attempt, CallError> {
     while !cancelled.is_cancelled() {
         // The next attempt covers all earlier releases.
         while let Some(release) = releases.as_mut().and_then(|releases| releases.recv().now_or_never()) {
             releases.take_if(|_| release.is_err());
         }
-        let remaining = match claim.acquire().await? {
-            Attempt::Held { remaining } => remaining,
-            acquired @ Attempt::Acquired { .. } => return Ok(acquired),
+        let (remaining, sent) = match claim.acquire().await? {
+            Attempt::Held { remaining, sent } => (remaining, sent),
+            attempt => return Ok(attempt),
         };
         let Some(subscription) = releases else {
             // The next attempt finds a release from before the subscription.
-            *releases = Some(claim.client().subscribe(&[claim.release_channel()]).await?);
+            let (profile, channel) = (Profile::new(ReadMode::Index), [release_channel(&claim.name)]);
+            *releases = Some(Subscription::open(&claim.node, profile, None, "SUBSCRIBE", &channel).await?);
             continue;
         };
-        if let Some(Ok(Err(_))) =
-            cancelled.run_until_cancelled(tokio::time::timeout(remaining, subscription.recv())).await
-        {
-            *releases = None;
+        tokio::select! {
+            () = cancelled.cancelled() => {}
+            () = sent.until_elapsed(remaining, claim.node.clock()) => {}
+            release = subscription.recv() => drop(releases.take_if(|_| release.is_err())),
         }
     }
-    Ok(LEFT)
+    Ok(Attempt::Left)
 }

@@ -1,17 +1,16 @@
 //! Rust values as the arguments of a command.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::io::Write as _;
 
 use bytes::Bytes;
 use serde::Serialize;
 use smallvec::SmallVec;
 
-use super::{CallError, CallErrorKind, Json};
-
-/// An error message quotes this much of a command's name.
-const NAME_BYTES_MAX: usize = 32;
+use super::Json;
+use super::finite::Finite;
+use crate::client::{CallError, CallErrorKind};
 
 /// A command, or a part of one. Applications cannot implement it.
 ///
@@ -23,14 +22,20 @@ const NAME_BYTES_MAX: usize = 32;
 /// | [`Json<T>`](Json) | one, for any type that implements `Serialize` |
 /// | tuples of up to 12, arrays, slices, `Vec` and sets | those of each element |
 /// | `HashMap`, `BTreeMap` | those of each key and its value |
-/// | `Option` | those of its value, or none |
+/// | [`Command`] | all that it has |
 ///
-/// So `("HSET", key, &fields)` sets all fields of a map, and `("SET", key, value, is_new.then_some("NX"))` has an optional
-/// flag. Never pass an optional *value* that way: after `None`, the next argument takes its place. A command
-/// without arguments is just its name.
+/// So `("HSET", key, &fields)` sets all fields of a map. A command without arguments is just its name. An `Option` is no
+/// argument, because Redis has no null value: add an optional part to a [`Command`], or store `Json(&option)`.
+///
+/// ```compile_fail,E0277
+/// # async fn run(client: quorate::Client, email: Option<String>) -> Result<(), quorate::CallError> {
+/// client.call(("HSET", "user:7", "email", email)).await
+/// # }
+/// ```
 #[diagnostic::on_unimplemented(
     note = "for a type of your own, use `quorate::Json(&value)` or `value.to_string()`",
-    note = "for a `Duration`, pass the number that the command expects, such as `ttl.as_secs()`"
+    note = "for a `Duration`, pass the number that the command expects, such as `ttl.as_secs()`",
+    note = "an `Option` is no argument: build a `quorate::Command`, and add the value only if there is one"
 )]
 pub trait ToArgs {
     #[doc(hidden)]
@@ -39,8 +44,8 @@ pub trait ToArgs {
 
 /// The commands of a transaction: a tuple of up to 12 commands, or an array, slice or `Vec` of commands of one type.
 ///
-/// Each command is a tuple, as for [`Client::call`](crate::Client::call), or an array or `Vec` of arguments. For a single
-/// command, write `[command]`. Applications cannot implement it.
+/// Each command is a tuple, as for [`Client::call`](crate::Client::call), a [`Command`], or an array or `Vec` of arguments.
+/// For a single command, write `[command]`. Applications cannot implement it.
 #[diagnostic::on_unimplemented(note = "expected a tuple or a list of commands, such as `[(\"INCR\", key)]`")]
 pub trait ToCommands {
     #[doc(hidden)]
@@ -53,16 +58,63 @@ pub trait ToCommands {
     message = "`{Self}` is not a command",
     note = "a transaction is a tuple or a list of commands; for a single one, write `[(\"INCR\", key)]`"
 )]
-pub trait Command: ToArgs {}
+pub trait Sequence: ToArgs {}
+
+/// A command whose arguments are known only at run time. All commands have this one type, so a `Vec` can mix them.
+///
+/// ```no_run
+/// use quorate::Command;
+///
+/// # async fn run(client: quorate::Client, ttl: Option<u64>, email: Option<&str>) -> Result<(), quorate::CallError> {
+/// let mut set = Command::new(("SET", "session:7", "ada"));
+/// if let Some(seconds) = ttl {
+///     set = set.arg(("EX", seconds));
+/// }
+/// let mut commands = vec![set, Command::new(("INCR", "logins"))];
+/// commands.extend(email.map(|email| Command::new(("HSET", "user:7", "email", email))));
+/// let () = client.atomic(commands).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone)]
+#[must_use = "a command does nothing until it is passed to a client"]
+pub struct Command(Arguments);
+
+impl Command {
+    /// Starts a command with its name, or with a tuple of its name and its first arguments.
+    pub fn new(start: impl ToArgs) -> Command {
+        Command(Arguments::default()).arg(start)
+    }
+
+    /// Appends the arguments of a value. If it is a [`Json`] that cannot be written, the call of the command fails.
+    pub fn arg(mut self, value: impl ToArgs) -> Command {
+        value.add_to(&mut self.0);
+        self
+    }
+}
+
+/// Omits the arguments, which may be secret.
+impl fmt::Debug for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = String::from_utf8_lossy(self.0.slices().first().copied().unwrap_or_default());
+        f.debug_tuple("Command").field(&name).finish_non_exhaustive()
+    }
+}
+
+impl ToArgs for Command {
+    fn add_to(&self, args: &mut Arguments) {
+        self.0.slices().into_iter().for_each(|arg| args.add(arg));
+        args.error = args.error.take().or_else(|| self.0.error.clone());
+    }
+}
 
 /// The arguments of one command. A short one allocates nothing.
 #[doc(hidden)]
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Arguments {
     bytes: SmallVec<u8, 128>,
     ends: SmallVec<usize, 8>,
     /// Why an argument could not be written.
-    error: Option<serde_json::Error>,
+    error: Option<String>,
 }
 
 impl Arguments {
@@ -75,19 +127,13 @@ impl Arguments {
             None if u32::try_from(args.bytes.len()).is_err() => "the arguments exceed 4 GiB".to_owned(),
             None => return Ok(args),
         };
-        Err(CallError::new(CallErrorKind::Rejected, format!("{}: {problem}", args.name())))
+        Err(CallError::new(CallErrorKind::Rejected, problem).in_command(args.slices().first().copied()))
     }
 
     #[inline]
     pub(super) fn slices(&self) -> SmallVec<&[u8], 8> {
         let mut start = 0;
         self.ends.iter().map(|end| &self.bytes[std::mem::replace(&mut start, *end)..*end]).collect()
-    }
-
-    /// Returns the command's name, for an error message.
-    pub(super) fn name(&self) -> String {
-        let end = self.ends.first().map_or(0, |end| NAME_BYTES_MAX.min(*end));
-        String::from_utf8_lossy(&self.bytes[..end]).to_uppercase()
     }
 
     #[inline]
@@ -136,7 +182,6 @@ to_args! {
     impl[] Bytes: |bytes, args| args.add(bytes);
     impl[] bool: |flag, args| args.add(if *flag { b"1" } else { b"0" });
     impl[T: ToArgs + ?Sized] &T: |value, args| T::add_to(value, args);
-    impl[T: ToArgs] Option<T>: |value, args| value.iter().for_each(|value| value.add_to(args));
     impl[T: ToArgs] [T]: |items, args| items.iter().for_each(|item| item.add_to(args));
     impl[T: ToArgs] Vec<T>: |items, args| items.iter().for_each(|item| item.add_to(args));
     impl[T: ToArgs, const N: usize] [T; N]: |items, args| items.iter().for_each(|item| item.add_to(args));
@@ -155,17 +200,18 @@ numbers!(i8 i16 i32 i64 i128 isize u16 u32 u64 u128 usize f32 f64);
 
 impl<T: Serialize> ToArgs for Json<T> {
     fn add_to(&self, args: &mut Arguments) {
-        if let Err(error) = serde_json::to_writer(Appender(&mut args.bytes), &self.0) {
-            args.error = Some(error);
+        if let Err(error) = serde_json::to_writer(Appender(&mut args.bytes), &Finite(&self.0)) {
+            args.error = Some(error.to_string());
         }
         args.ends.push(args.bytes.len());
     }
 }
 
-impl<T: Command + ?Sized> Command for &T {}
-impl<T: ToArgs> Command for [T] {}
-impl<T: ToArgs> Command for Vec<T> {}
-impl<T: ToArgs, const N: usize> Command for [T; N] {}
+impl Sequence for Command {}
+impl<T: Sequence + ?Sized> Sequence for &T {}
+impl<T: ToArgs> Sequence for [T] {}
+impl<T: ToArgs> Sequence for Vec<T> {}
+impl<T: ToArgs, const N: usize> Sequence for [T; N] {}
 
 impl<T: ToCommands + ?Sized> ToCommands for &T {
     fn add_to(&self, commands: &mut Vec<Arguments>) -> Result<(), CallError> {
@@ -175,7 +221,7 @@ impl<T: ToCommands + ?Sized> ToCommands for &T {
 
 macro_rules! lists {
     ($([$($generics:tt)*] $type:ty;)+) => {$(
-        impl<C: Command, $($generics)*> ToCommands for $type {
+        impl<C: Sequence, $($generics)*> ToCommands for $type {
             fn add_to(&self, commands: &mut Vec<Arguments>) -> Result<(), CallError> {
                 self.iter().try_for_each(|command| Arguments::of(command).map(|args| commands.push(args)))
             }
@@ -202,10 +248,10 @@ macro_rules! tuples {
             }
         }
 
-        impl<$first: ToArgs, $($name: ToArgs),*> Command for ($first, $($name,)*) {}
+        impl<$first: ToArgs, $($name: ToArgs),*> Sequence for ($first, $($name,)*) {}
 
         #[allow(non_snake_case, reason = "the elements are named after their types")]
-        impl<$first: Command, $($name: Command),*> ToCommands for ($first, $($name,)*) {
+        impl<$first: Sequence, $($name: Sequence),*> ToCommands for ($first, $($name,)*) {
             fn add_to(&self, commands: &mut Vec<Arguments>) -> Result<(), CallError> {
                 let ($first, $($name,)*) = self;
                 commands.extend([Arguments::of($first)?, $(Arguments::of($name)?),*]);

@@ -15,12 +15,12 @@ fn stored(value: &impl ToArgs) -> Vec<Value> {
 #[track_caller]
 fn round_trips<T: ToArgs + FromReply + PartialEq + Debug>(value: T) {
     let [reply] = <[Value; 1]>::try_from(stored(&value)).unwrap();
-    assert_eq!(T::from_reply(reply).unwrap(), value);
+    assert_eq!(T::from_owned(reply).unwrap(), value);
 }
 
 #[track_caller]
 fn round_trips_as_list<T: ToArgs + FromReply + PartialEq + Debug>(value: T) {
-    assert_eq!(T::from_reply(Value::Array(stored(&value))).unwrap(), value);
+    assert_eq!(T::from_owned(Value::Array(stored(&value))).unwrap(), value);
 }
 
 fn rng(seed: u64) -> Rng {
@@ -58,7 +58,8 @@ fn values_round_trip() {
         round_trips(seed % 2 == 0);
         round_trips(text(rng));
         round_trips(list(rng, |rng| rng.next_u64() as u8));
-        round_trips(Some(Bytes::from(text(rng))));
+        round_trips(Bytes::from(text(rng)));
+        round_trips(Json(list(rng, |rng| (number(rng) as f64 / 997.0, number(rng) as f32 / 997.0))));
         round_trips(Json((text(rng), list(rng, number), Some(seed).filter(|seed| seed % 2 == 0))));
         round_trips_as_list((text(rng), number(rng), true));
         round_trips_as_list(list(rng, text));
@@ -87,7 +88,7 @@ fn any_reply(rng: &mut Rng, depth: usize) -> Value {
 }
 
 fn message<T: FromReply>(reply: Value) -> Option<String> {
-    convert::<T>(&Arguments::of(&("hget", "key")).unwrap(), Ok(reply)).err().map(|error| error.to_string())
+    convert::<T>(&[b"hget", b"key"], reply).err().map(|error| error.to_string())
 }
 
 #[test]
@@ -121,12 +122,73 @@ fn a_wrong_type_is_an_error_that_names_the_command_and_both_types() {
         found(message::<i64>(Value::Bulk("secret".into()))),
         "i64, found a string that is not a number of that type"
     );
-    assert_eq!(found(message::<(i64, i64)>(Value::Array(vec![]))), "(i64, i64), found a list of 0");
+    assert_eq!(
+        found(message::<(i64, i64)>(Value::Array(vec![]))),
+        "(i64, i64), found a list of 0; use an Option"
+    );
+    assert_eq!(
+        found(message::<Json<u32>>(Value::Bulk(r#""secret""#.into()))),
+        "Json<u32>, found a string with JSON of another type at line 1, column 8"
+    );
+    assert_eq!(
+        found(message::<HashMap<u32, u32>>(Value::Array(vec![Value::Integer(1); 4]))),
+        "HashMap<u32, u32>, found a list of 4 that repeats a key"
+    );
+}
+
+#[test]
+fn a_number_converts_only_without_loss() {
+    fn to<T: FromReply>(reply: Value) -> Option<T> {
+        T::from_reply(&reply).ok()
+    }
+    let (text, large) = (|text: &'static str| Value::Bulk(text.into()), 1_i64 << 60);
+    assert_eq!(to(Value::Double(large as f64)), Some(large));
+    assert_eq!(to(Value::Double(-0.0)), Some(0_u16));
+    for reply in [Value::Double(1e30), Value::Double(f64::INFINITY), Value::Double(f64::NAN), text("1.5")] {
+        assert_eq!(to::<u64>(reply), None);
+    }
+
+    assert_eq!(
+        (to(Value::Integer(large)), to(text("1152921504606846976"))),
+        (Some(large as f64), Some(large as f64))
+    );
+    assert_eq!(
+        (to(text("13.36138933897018433")), to(text("-0.0e5"))),
+        (Some(13.361_389_338_970_184), Some(0.0))
+    );
+    let lossy =
+        [Value::Integer(large + 1), Value::Integer(i64::MAX), text("9007199254740993"), text("1e999")];
+    for reply in lossy.into_iter().chain([text("1e-999")]) {
+        assert_eq!(to::<f64>(reply), None);
+    }
+
+    assert_eq!((to(Value::Double(0.1)), to(Value::Double(0.1_f32.into()))), (Some(0.1_f32), Some(0.1_f32)));
+    assert_eq!(to(Value::Double(f64::NEG_INFINITY)), Some(f32::NEG_INFINITY));
+    for reply in [1e100, 1e-100, 0.123_456_789_012]
+        .map(Value::Double)
+        .into_iter()
+        .chain([Value::Integer((1 << 24) + 1)])
+    {
+        assert_eq!(to::<f32>(reply), None);
+    }
 }
 
 #[test]
 fn a_value_that_json_cannot_hold_is_rejected() {
-    let error = Arguments::of(&("SET", "key", Json(HashMap::from([((1, 2), 3)])))).unwrap_err();
-    assert_eq!(error.kind(), CallErrorKind::Rejected);
-    assert!(error.to_string().starts_with("SET: cannot write an argument as JSON"), "{error}");
+    #[derive(serde::Serialize)]
+    enum Reading {
+        Plain(f32),
+        Named { values: HashMap<u32, Option<f64>> },
+    }
+    let named = |value| Reading::Named { values: [(1, None), (2, Some(value))].into() };
+    assert!(Arguments::of(&Json((Reading::Plain(1.0), named(1.0)))).is_ok());
+    for error in [
+        Arguments::of(&("SET", "key", Json(HashMap::from([((1, 2), 3)])))),
+        Arguments::of(&("SET", "key", Json([Reading::Plain(f32::INFINITY)]))),
+        Arguments::of(&Command::new(("SET", "key", Json(named(f64::NAN)))).arg("NX")),
+    ] {
+        let error = error.unwrap_err();
+        assert_eq!(error.kind(), CallErrorKind::Rejected);
+        assert!(error.to_string().starts_with("SET: cannot write an argument as JSON"), "{error}");
+    }
 }
