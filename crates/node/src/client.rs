@@ -98,7 +98,7 @@ impl Client {
         let Some(reply) = self.read_directly(args) else {
             let request = to_request(args);
             modes::check(&request, Place::Client)?;
-            return only_reply(node, &request, self.connection.call(vec![request.clone()]).await);
+            return only_reply(node, args, self.connection.call(vec![request]).await);
         };
         // A loop of reads that never wait must not starve the application's other tasks.
         tokio::task::coop::consume_budget().await;

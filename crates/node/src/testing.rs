@@ -29,8 +29,8 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use quorate_engine::NodeConfig;
 use quorate_engine::clock::{SystemClock, WallClock};
-use quorate_engine::{NodeConfig, level};
 use quorate_keyspace::Millis;
 use tokio::net::TcpSocket;
 
@@ -60,9 +60,6 @@ pub async fn cluster(nodes: u32) -> Cluster {
         }
     };
     cluster.leader().await;
-    // Until the level has risen, locks are those of the previous release.
-    let is_current = async || (cluster.node().status().await.feature_level == level::LEVEL).then_some(());
-    cluster.until("the cluster has its feature level", is_current).await;
     cluster
 }
 

@@ -166,3 +166,20 @@ async fn locks_exclude_each_other_through_an_upgrade() {
     assert_eq!(kept.unlock().await, Ok(()));
     join_all(nodes.iter().chain([&upgraded]).map(Node::stop)).await;
 }
+
+#[tokio::test]
+async fn a_stored_lock_has_left_its_hash_when_an_upgraded_node_serves() {
+    let dir = TempDir::new().unwrap();
+    let membership = Membership::Static { number: 1, peers: [(1, ANY_PORT.to_owned())].into() };
+    let builder = NodeBuilder::new(dir.path(), membership, ANY_PORT).segment_bytes(1 << 20);
+    let config = builder.into_config(Components::real()).unwrap();
+    let old = Node::start_with(NodeConfig { feature_level: level::MIN, ..config }).await.unwrap();
+    old.serving().await.unwrap();
+    let held = old.client().lock("job", 10 * TIMEOUT).await.unwrap();
+    old.stop().await;
+
+    let client = Node::open(dir.path()).await.unwrap().client();
+    assert_eq!(client.atomic((("DBSIZE",), ("FLUSHALL",))).await, Ok((0, ())));
+    assert!(client.try_lock("job", TIMEOUT).await.unwrap().is_none());
+    assert!(client.lock("other", TIMEOUT).await.unwrap().token() > held.token());
+}

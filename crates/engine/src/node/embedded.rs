@@ -13,6 +13,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::Node;
 use crate::host::clock::SharedClock;
+use crate::membership::admin::NodeStatus;
 use crate::parts::{Error, Phase, Stage};
 use crate::replication::health::NotReady;
 use crate::session::{Backend as _, Caller, ReadMode};
@@ -39,12 +40,25 @@ impl Node {
                     None => self.serving().await,
                 };
             }
-            if is_ready() && self.confirm_read(ReadMode::Index, Caller::InProcess).await.is_ok() && is_ready()
+            if is_ready()
+                && self.confirm_read(ReadMode::Index, Caller::InProcess).await.is_ok()
+                && !self.is_level_rising().await
+                && is_ready()
             {
                 return Ok(());
             }
             tokio::time::sleep(READINESS_POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns whether the leader is about to raise the feature level, so that a caller would still meet the old behaviour.
+    async fn is_level_rising(&self) -> bool {
+        let own = self.inner.common.config.feature_level;
+        let has_level =
+            |node: &NodeStatus| node.report.as_ref().is_some_and(|report| report.feature_level >= own);
+        self.inner.common.shared.level() < own
+            && self.readiness().is_ok()
+            && self.status().await.nodes.values().all(has_level)
     }
 
     /// Runs work that continues while the returned future is not polled, and is cancelled when it is dropped.

@@ -34,7 +34,7 @@ pub(crate) const REMOVED: &str = "this node has been removed from its cluster; s
 pub enum Phase {
     /// The node is starting. The text describes what it is waiting for.
     Starting(String),
-    /// The node is serving clients.
+    /// The node has started. It serves clients whenever it is ready, which needs a quorum.
     Serving,
     /// The node was removed from its cluster. It keeps running only to report that.
     Removed {

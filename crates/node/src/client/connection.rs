@@ -288,8 +288,16 @@ impl Connection {
         state.awaited.extend(calls.iter().map(|call| call.id));
         state.is_contended = calls.len() > 1 || !state.queue.is_empty();
         state.is_busy = true;
+        let may_change_profile = shape.kind >= Kind::Alone;
         (
-            Pipeline { calls, turn: Turn { connection: Arc::clone(self), session: state.session.take() } },
+            Pipeline {
+                calls,
+                turn: Turn {
+                    connection: Arc::clone(self),
+                    session: state.session.take(),
+                    may_change_profile,
+                },
+            },
             requests,
         )
     }
@@ -343,13 +351,11 @@ struct Pipeline {
 impl Pipeline {
     async fn run(mut self, requests: Vec<Request>) {
         let mut end = requests.len();
-        let Turn { connection, session } = &mut self.turn;
+        let Turn { connection, session, .. } = &mut self.turn;
         let usable = connection.usable(session.take(), || connection.profile());
         let mut replies = round_trip(session.insert(usable), requests.into()).await;
-        if let Some(session) = session.as_ref().filter(|_| self.calls[0].shape.kind >= Kind::Alone) {
-            let profile = session.profile();
-            connection.state.lock().profile = profile;
-        }
+        // Before the replies, so that a clone that follows them has the new profile.
+        self.turn.store_profile();
         let mut rejection = None;
         if self.calls.len() > 1 {
             replies.iter_mut().for_each(|reply| unshare(&mut reply.value));
@@ -392,10 +398,22 @@ impl Pipeline {
 struct Turn {
     connection: Arc<Connection>,
     session: Option<Box<Session<Node>>>,
+    may_change_profile: bool,
+}
+
+impl Turn {
+    fn store_profile(&mut self) {
+        if let Some(session) = self.session.as_ref().filter(|_| std::mem::take(&mut self.may_change_profile))
+        {
+            let profile = session.profile();
+            self.connection.state.lock().profile = profile;
+        }
+    }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
+        self.store_profile();
         {
             let mut state = self.connection.state.lock();
             (state.session, state.is_busy) = (self.session.take(), false);

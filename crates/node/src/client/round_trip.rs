@@ -8,7 +8,7 @@ use quorate_engine::Node;
 use quorate_engine::session::{Flow, Session};
 use quorate_resp::{Request, Value};
 
-use super::{CallError, modes};
+use super::{CallError, modes, to_request};
 
 /// The reply to one request.
 pub(super) struct Reply {
@@ -60,7 +60,7 @@ pub(super) async fn round_trip(session: &mut Session<Node>, mut requests: VecDeq
 /// Returns the result of a call with one request.
 pub(super) fn only_reply(
     node: &Node,
-    request: &Request,
+    args: &[impl AsRef<[u8]>],
     replies: Option<Vec<Reply>>,
 ) -> Result<Value, CallError> {
     let error = match replies.and_then(|mut replies| replies.pop()) {
@@ -68,9 +68,9 @@ pub(super) fn only_reply(
             CallError::of_reply(node, text, has_partial_script)
         }
         Some(Reply { value, .. }) => return Ok(value),
-        None => CallError::unanswered(node, modes::may_write(request)),
+        None => CallError::unanswered(node, modes::may_write(&to_request(args))),
     };
-    Err(error.in_command(request.get(0)))
+    Err(error.in_command(args.first().map(AsRef::as_ref)))
 }
 
 /// Copies a reply's strings out of the buffer of its round trip, which they would keep allocated.

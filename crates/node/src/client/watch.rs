@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate_engine::group::Watched;
-use quorate_resp::{Request, Value};
+use quorate_resp::Value;
 
 use super::connection::Loan;
 use super::modes::{self, Place};
@@ -70,9 +70,8 @@ impl Watch<'_> {
 
     pub(super) async fn start<A: AsRef<[u8]>>(loan: Loan, keys: &[A]) -> Result<Self, CallError> {
         let mut watch = Watch::new(loan);
-        watch
-            .reply_to(to_request(std::iter::once(&b"WATCH"[..]).chain(keys.iter().map(AsRef::as_ref))))
-            .await?;
+        let args = Vec::from_iter(std::iter::once(&b"WATCH"[..]).chain(keys.iter().map(AsRef::as_ref)));
+        watch.execute(&args).await?;
         Ok(watch)
     }
 
@@ -86,7 +85,11 @@ impl Watch<'_> {
     /// # Errors
     /// See [`CallErrorKind`].
     pub async fn execute<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, CallError> {
-        self.reply_to(to_request(args)).await
+        let request = to_request(args);
+        modes::check(&request, Place::Watch)?;
+        self.check_session()?;
+        let replies = self.loan.round_trip(vec![request]).await;
+        only_reply(self.loan.node(), args, replies)
     }
 
     /// Like [`Client::transaction`], if no watched key was modified. Otherwise executes nothing and returns `None`.
@@ -113,13 +116,6 @@ impl Watch<'_> {
             Some(_) => Outcome::Conflict,
         };
         transaction.outcome(self.loan.node(), replies)
-    }
-
-    async fn reply_to(&mut self, request: Request) -> Result<Value, CallError> {
-        modes::check(&request, Place::Watch)?;
-        self.check_session()?;
-        let replies = self.loan.round_trip(vec![request.clone()]).await;
-        only_reply(self.loan.node(), &request, replies)
     }
 
     fn check_session(&mut self) -> Result<(), CallError> {
