@@ -34,6 +34,8 @@ use crate::Node;
 
 /// A read with more arguments is copied into a request.
 const DIRECT_ARGS_MAX: usize = 16;
+/// A longer timeout, such as `Duration::MAX`, is none.
+const BLOCK_TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// An in-process connection to a node, with the same guarantees as a network connection.
 ///
@@ -148,7 +150,8 @@ impl Client {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<(), CallError> {
-        let millis = ttl.as_millis().to_string();
+        // Rounded up, because zero is an error.
+        let millis = ttl.as_nanos().div_ceil(1_000_000).to_string();
         self.execute_as(&[b"SET", key.as_ref(), value.as_ref(), b"PX", millis.as_bytes()]).await
     }
 
@@ -162,7 +165,7 @@ impl Client {
     }
 
     /// Pops the first element of the first non-empty list, blocking up to the timeout (`BLPOP`). Returns the key
-    /// and the element, or `None` on timeout.
+    /// and the element, or `None` on timeout. Only a quorum can report that, so without one the call fails after `hold-max` more.
     ///
     /// Blocked clients are served in FIFO order across the cluster. Dropping the future cancels the wait, and an
     /// element that was popped for it is put back. While the future is not polled, such an element stays reserved for it.
@@ -178,6 +181,7 @@ impl Client {
         wait: Option<Duration>,
     ) -> Result<Option<(Bytes, Bytes)>, CallError> {
         // In Redis a timeout of zero means forever, so round a zero duration up.
+        let wait = wait.filter(|wait| *wait < BLOCK_TIMEOUT_MAX);
         let seconds = wait.map_or(0.0, |wait| wait.as_secs_f64().max(0.001)).to_string();
         let mut args: Vec<&[u8]> = vec![b"BLPOP"];
         args.extend(keys.iter().map(AsRef::as_ref));

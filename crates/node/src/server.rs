@@ -17,7 +17,8 @@ use crate::{Error, Node, owner};
 /// Starts a node with everything that `quorate serve` runs around it: the Redis and Sentinel ports, the admin API with
 /// metrics, the doctor and the console, and continuous backup. Requires the feature `server`.
 ///
-/// `settings` is the TOML text of a configuration file. `QUORATE_*` variables are not read, and `log-level` and `log-format`
+/// `settings` is the TOML text of a configuration file, whose keys the manual lists under *Node settings*.
+/// `QUORATE_*` variables are not read, and `log-level` and `log-format`
 /// have no effect. The call returns once the ports are bound. The node then opens its data and finds its cluster in the
 /// background; use [`Node::serving`] to wait for that.
 ///

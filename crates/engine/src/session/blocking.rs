@@ -14,7 +14,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Args, Command, Error, Read, UNBLOCKED, Unblock};
+use futures_util::future::OptionFuture;
+use quorate_commands::{Args, Command, Error, Read, Ticket, UNBLOCKED, Unblock};
 use quorate_keyspace::Millis;
 use quorate_resp::{Protocol, Request};
 use tokio::sync::oneshot;
@@ -27,11 +28,13 @@ use super::registry::ConnectedClient;
 use super::{Flow, Session, remote_clients};
 use crate::apply::reading::ReadContext;
 use crate::clients::blocked::Blocked;
+use crate::clients::outage::Outage;
 use crate::requests::batcher::STOPPING;
 use crate::requests::group::{BlockedClientHandle, Failure, RequestGroup, Slot, Style, Wake};
 
 /// Longer timeouts are treated as infinite.
 pub(super) const BLOCK_TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns whether a request may block. Stream reads do so only with the `BLOCK` option.
 pub(super) fn may_block(command: &Command, request: &Request) -> bool {
@@ -201,10 +204,15 @@ impl<B: Backend> Session<B> {
         let client = self.client.handle();
         client.begin_blocking(Blocked::InLog);
         let mut denied = None;
+        // An outage disconnects every other client. Boxed, so that it does not enlarge their tasks.
+        let ticket = client.blocking.waiter().filter(|_| self.login.is_direct_caller());
+        let mut overdue =
+            OptionFuture::from(ticket.map(|ticket| Box::pin(overdue(self.backend.clone(), ticket))));
         let wake = loop {
             tokio::select! {
                 biased;
                 wake = &mut *woken => break wake.ok(),
+                _ = &mut overdue, if ticket.is_some() => break None,
                 () = client.permissions_changed.notified(), if denied.is_none() => {}
             }
             denied = self.recheck_permission(command, request);
@@ -369,6 +377,18 @@ impl<B: Backend> Session<B> {
             Err(Failure::Unknown) => return Ok(Flow::Close),
         }
         Ok(Flow::Continue)
+    }
+}
+
+/// Resolves once a waiter's timeout has passed, and an outage has kept the log from reporting that for `hold-max`.
+async fn overdue<B: Backend>(backend: Arc<B>, ticket: Ticket) {
+    backend.wait_to_read().await;
+    let left_ms = backend
+        .with_state(|state| Some(state.waiters.get(ticket)?.deadline?.0.saturating_sub(state.clock.0)));
+    let Some(left_ms) = left_ms else { return std::future::pending().await };
+    tokio::time::sleep(Duration::from_millis(left_ms.max(0).unsigned_abs()).min(BLOCK_TIMEOUT_MAX)).await;
+    while !(backend.context().outage.stage() == Outage::Enforced && backend.is_out()) {
+        tokio::time::sleep(OUTAGE_POLL_INTERVAL).await;
     }
 }
 

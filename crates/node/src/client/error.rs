@@ -80,7 +80,8 @@ impl CallError {
     }
 
     /// Returns the reply, if there was one: the value that did not convert, the error with its exact text, or the list of
-    /// replies of a transaction that has run. Neither `Display` nor `Debug` shows the data in it.
+    /// replies of a transaction that has run. Of these, `Display` and `Debug` show only an error's text, which may quote an
+    /// argument, as in Redis.
     pub fn reply(&self) -> Option<&Value> {
         self.0.reply.as_ref()
     }
@@ -113,7 +114,16 @@ impl CallError {
     pub(super) fn unanswered(node: &Node, may_have_written: bool) -> CallError {
         match may_have_written {
             true => CallError::new(CallErrorKind::UnknownOutcome, ExecuteError::Unknown.to_string()),
-            false => CallError::temporary(node, "the call was interrupted, and has changed nothing"),
+            false => {
+                let cause = node
+                    .on_own_clock(|| node.readiness())
+                    .err()
+                    .map_or_else(String::new, |cause| format!(": {cause}"));
+                CallError::temporary(
+                    node,
+                    format!("the call was interrupted, and has changed nothing{cause}"),
+                )
+            }
         }
     }
 

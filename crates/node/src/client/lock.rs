@@ -108,8 +108,8 @@ impl Moment {
 }
 
 impl Client {
-    /// Waits until the lock with this name is free, and acquires it. Names are independent of the selected database and of
-    /// the user. The lock is not reentrant. The waiting clients of one node get it in order, and the nodes
+    /// Waits until the lock with this name is free, and acquires it. Names are independent of the selected database, and
+    /// need no permission. The lock is not reentrant. The waiting clients of one node get it in order, and the nodes
     /// compete.
     ///
     /// If the holder's process dies, the lock is free after `ttl`. It survives a failover that is shorter than half of `ttl`.
@@ -258,8 +258,8 @@ impl Lock {
     pub async fn unlock(self) -> Result<(), CallError> {
         let (was_lost, claim) = (self.is_lost(), self.held.claim.clone());
         self.held.lost.cancel();
-        let was_held = self.held.claim.node.run_attached(|_| async move { claim.release().await }).await?;
-        match was_held && !was_lost {
+        let was_held = self.held.claim.node.run_attached(|_| async move { claim.release().await }).await;
+        match !was_lost && was_held? {
             true => Ok(()),
             false => Err(CallError::new(CallErrorKind::LockLost, "the lock was lost before it was unlocked")),
         }

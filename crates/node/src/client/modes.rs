@@ -25,8 +25,9 @@ pub(super) fn check(request: &Request, place: Place) -> Result<(), CallError> {
         Session::Immediate(Immediate::Multi | Immediate::Discard) | Session::Exec => {
             "pass the commands of a transaction to Client::atomic, as a Vec<Command> if they vary"
         }
-        Session::Watch | Session::Immediate(Immediate::Unwatch) if place != Place::Watch => {
-            "use Client::optimistic or Client::watch"
+        Session::Watch if place == Place::Watch => return Ok(()),
+        Session::Watch | Session::Immediate(Immediate::Unwatch) => {
+            "use Client::optimistic or Client::watch, and drop the watch to end it"
         }
         Session::Subscribe(_) | Session::Unsubscribe(_) => {
             "use Client::subscribe or Client::psubscribe, and drop the subscription to end it; for shard channels, use \
@@ -47,22 +48,14 @@ pub(super) fn check(request: &Request, place: Place) -> Result<(), CallError> {
     Err(CallError::new(CallErrorKind::Rejected, message).in_command(request.get(0)))
 }
 
-/// Returns whether a command can change anything outside its connection.
+/// Returns whether a command can change anything that a later call would notice.
 pub(super) fn may_write(request: &Request) -> bool {
-    !matches!(
-        route(request),
-        Some(
-            Route::Read(_)
-                | Route::Session(
-                    Session::Immediate(_)
-                        | Session::Exec
-                        | Session::Info
-                        | Session::Wait
-                        | Session::Waitaof
-                        | Session::Watch
-                )
-        )
-    )
+    match route(request) {
+        Some(Route::Read(_)) => false,
+        Some(Route::Session(Session::Immediate(command))) => command == Immediate::Select,
+        Some(Route::Session(Session::Info | Session::Wait | Session::Waitaof | Session::Watch)) => false,
+        _ => true,
+    }
 }
 
 fn route(request: &Request) -> Option<Route> {

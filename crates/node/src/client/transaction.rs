@@ -5,6 +5,7 @@ use quorate_resp::{Request, Value};
 
 use super::modes::{self, Place};
 use super::round_trip::Reply;
+use super::typed::pairs;
 use super::{CallError, Client, FromReply, to_request};
 
 impl Client {
@@ -84,6 +85,15 @@ impl Transaction {
                 || commands.any(|(request, reply)| reply.as_error().is_none() && modes::may_write(request));
             let error = CallError::of_reply(node, text.clone(), has_written);
             return Err(error.in_command(self.name(Some(position))).with_reply(Value::Array(replies)));
+        }
+        let checked = (0..)
+            .zip(self.0.iter().zip(&replies))
+            .filter(|(at, _)| T::has_pairs_at(*at))
+            .try_for_each(|(at, (request, reply))| {
+                pairs::check::<T>(&[request.arg(0)], reply).map_err(|mismatch| (at, mismatch))
+            });
+        if let Err((position, mismatch)) = checked {
+            return Err(mismatch.into_error(Value::Array(replies)).in_command(self.name(Some(position))));
         }
         T::from_owned(Value::Array(replies)).map_err(|(mismatch, reply)| {
             let name = self.name(mismatch.position);

@@ -3,6 +3,7 @@
 mod args;
 mod finite;
 mod numbers;
+pub(super) mod pairs;
 mod replies;
 #[cfg(test)]
 mod tests;
@@ -102,7 +103,7 @@ impl Client {
     ///
     /// # Errors
     /// The first error of an attempt, or of its `WATCH`. An attempt that returns `None` without a transaction is
-    /// [`CallErrorKind::Rejected`]. After a commit it is [`CallErrorKind::HasWritten`], and after a transaction without a reply
+    /// [`CallErrorKind::Rejected`]. After a commit or another write it is [`CallErrorKind::HasWritten`], and after a transaction without a reply
     /// [`CallErrorKind::UnknownOutcome`].
     pub async fn optimistic<T, E, F>(
         &self,
@@ -125,6 +126,7 @@ impl Client {
             let (kind, message) = match *outcome.lock() {
                 Outcome::Conflict => continue,
                 Outcome::Executed => (CallErrorKind::HasWritten, COMMITTED),
+                Outcome::OtherWrite => (CallErrorKind::HasWritten, NO_CONFLICT),
                 Outcome::Unknown => (CallErrorKind::UnknownOutcome, UNKNOWN),
                 Outcome::Rejected | Outcome::NotSent => (CallErrorKind::Rejected, NO_CONFLICT),
             };
@@ -134,7 +136,8 @@ impl Client {
 }
 
 impl Watch<'_> {
-    /// Like [`Client::call`], for a command before the transaction, typically a read.
+    /// Like [`Client::call`], for a read before the transaction. A write here is no part of the transaction: it runs at once,
+    /// in every attempt, and is itself a conflict if it changes a watched key.
     ///
     /// # Errors
     /// See [`CallErrorKind`].
@@ -164,8 +167,12 @@ impl Watch<'_> {
 
 #[inline]
 pub(super) fn convert<T: FromReply>(command: &[&[u8]], reply: Value) -> Result<T, CallError> {
-    T::from_owned(reply)
-        .map_err(|(mismatch, reply)| mismatch.into_error(reply).in_command(command.first().copied()))
+    let checked = if T::PAIRS { pairs::check::<T>(command, &reply) } else { Ok(()) };
+    match checked {
+        Ok(()) => T::from_owned(reply),
+        Err(mismatch) => Err((mismatch, reply)),
+    }
+    .map_err(|(mismatch, reply)| mismatch.into_error(reply).in_command(command.first().copied()))
 }
 
 impl Transaction {

@@ -39,6 +39,8 @@ pub struct Watch<'a> {
 pub(super) enum Outcome {
     #[default]
     NotSent,
+    /// It was not sent, but another command may have written.
+    OtherWrite,
     Unknown,
     Executed,
     Conflict,
@@ -80,7 +82,7 @@ impl Watch<'_> {
         Watch::new(loan)
     }
 
-    /// Executes a command before the transaction, typically a read.
+    /// Like [`Watch::call`], with strings as the arguments, and without a conversion of the reply.
     ///
     /// # Errors
     /// See [`CallErrorKind`].
@@ -88,6 +90,9 @@ impl Watch<'_> {
         let request = to_request(args);
         modes::check(&request, Place::Watch)?;
         self.check_session()?;
+        if modes::may_write(&request) {
+            *self.outcome.lock() = Outcome::OtherWrite;
+        }
         let replies = self.loan.round_trip(vec![request]).await;
         only_reply(self.loan.node(), args, replies)
     }
@@ -130,7 +135,7 @@ impl Watch<'_> {
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
         // Otherwise `EXEC` has unwatched the keys.
-        if matches!(*self.outcome.lock(), Outcome::NotSent | Outcome::Unknown) {
+        if matches!(*self.outcome.lock(), Outcome::NotSent | Outcome::OtherWrite | Outcome::Unknown) {
             self.loan.close();
         }
     }

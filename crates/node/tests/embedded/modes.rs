@@ -36,7 +36,7 @@ async fn a_command_that_changes_the_mode_is_rejected_everywhere_and_names_its_me
                 client.watch(&["n"]).await.unwrap().commit([&args]).await.unwrap_err(),
             ];
             let in_watch = client.watch(&["n"]).await.unwrap().execute(&args).await;
-            assert_eq!(in_watch.is_ok(), line.contains("WATCH"), "{line}");
+            assert_eq!(in_watch.is_ok(), line.starts_with("WATCH"), "{line}");
             errors.extend(in_watch.err());
             for error in errors {
                 assert!(error.kind() == Rejected && error.to_string().contains(method), "{line}: {error}");

@@ -88,6 +88,7 @@ async fn advancing_the_time_wakes_the_waiter_for_a_crashed_holder() {
     };
     let (next, ()) = tokio::join!(completes(client.lock("job", DAY)), fail);
     assert!(next.unwrap().token() > held.token());
+    assert_eq!(held.unlock().await.unwrap_err().kind(), CallErrorKind::LockLost);
 }
 
 #[tokio::test(start_paused = true)]

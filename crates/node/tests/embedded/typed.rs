@@ -9,7 +9,7 @@ use quorate::CallErrorKind::{Conversion, HasWritten, Rejected, Retry, Stopped, U
 use quorate::{CallError, CallErrorKind, Json, NodeBuilder, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::site::{Site, completes, crash, queued, run, until};
+use crate::site::{Site, completes, crash, queued, run, until, until_blocked};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Session {
@@ -100,6 +100,63 @@ async fn the_type_of_a_full_queue_works_for_an_empty_one() -> Result<(), CallErr
 }
 
 #[tokio::test]
+async fn only_real_pairs_convert_to_pairs() -> Result<(), CallError> {
+    type Map = BTreeMap<u32, u32>;
+    let site = Site::single().await;
+    let client = site.client();
+    for line in
+        ["HSET hash 1 2 3 4", "ZADD scores 1 10 2 20", "SADD set 1 01", "MSET a 1 b 2", "RPUSH list 1 2 3 4"]
+    {
+        run(&client, line).await;
+    }
+    for error in [
+        client.call::<Map>(("HMGET", "hash", 1, 3)).await.unwrap_err(),
+        client.call::<Option<Vec<(u32, f64)>>>(("ZRANGE", "scores", 0, -1)).await.unwrap_err(),
+        client.atomic::<((), Map)>((("PING",), ("MGET", "a", "b"))).await.unwrap_err(),
+        client.atomic::<Vec<Map>>([("HVALS", "hash")]).await.unwrap_err(),
+        client.call::<BTreeSet<u32>>(("SMEMBERS", "set")).await.unwrap_err(),
+    ] {
+        assert_eq!(error.kind(), Conversion, "{error}");
+    }
+
+    let pairs = Map::from([(1, 2), (3, 4)]);
+    assert_eq!(client.call::<Map>(("EVAL", "return redis.call('HGETALL', 'hash')", 0)).await?, pairs);
+    assert_eq!(client.call::<Map>(("HRANDFIELD", "hash", 2, "WITHVALUES")).await?, pairs);
+    assert_eq!(client.call::<Map>(("LRANGE", "list", 0, -1)).await?, pairs);
+    assert_eq!(client.call(("HMGET", "hash", 1, 3)).await, Ok((2, 4)));
+    assert_eq!(client.call(("BZPOPMIN", "scores", 1)).await, Ok(vec![("scores".to_owned(), 10, 1.0)]));
+    assert_eq!(client.atomic([("GET", "a"), ("TTL", "a")]).await, Ok(vec![(1, -1)]));
+    site.stop().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_shortest_and_the_longest_duration_are_valid() {
+    let site = Site::single().await;
+    let client = site.client();
+    assert_eq!(client.set_for("key", "value", Duration::from_micros(10)).await, Ok(()));
+    run(&client, "RPUSH jobs first").await;
+    assert_eq!(client.blpop(&["jobs"], Some(Duration::MAX)).await, Ok(Some(("jobs".into(), "first".into()))));
+    site.stop().await;
+}
+
+#[tokio::test]
+async fn in_an_outage_a_blocked_call_waits_on_only_without_a_timeout() {
+    let site = Site::start(3, |options| NodeBuilder::from(options).hold_max(Duration::from_secs(1))).await;
+    let client = site.client();
+    let outage = async {
+        until_blocked(&client, 2).await;
+        join_all(site.nodes[1..].iter().map(crash)).await;
+    };
+    let limited = async { tokio::join!(client.blpop(&["jobs"], Some(Duration::from_secs(15))), outage).0 };
+    tokio::select! {
+        result = client.blpop(&["jobs"], None) => panic!("{result:?}"),
+        result = completes(limited) => assert_eq!(result.unwrap_err().kind(), UnknownOutcome),
+    }
+    crash(&site.nodes[0]).await;
+}
+
+#[tokio::test]
 async fn a_transaction_that_finds_the_memory_full_may_be_retried() {
     let site = Site::start(1, NodeBuilder::from).await;
     let client = site.client();
@@ -143,6 +200,7 @@ async fn an_error_tells_whether_the_call_has_written() {
     assert_eq!(kind(client.atomic((("INCR", "runs"), ("LLEN",))).await), Rejected);
     assert_eq!(kind(client.atomic((("INCR", "runs"), ("exec",))).await), Rejected);
     assert_eq!(client.call(("GET", "runs")).await, Ok(5));
+    assert_eq!(kind(client.atomic((("LLEN", "runs"), ("SELECT", 1))).await), HasWritten);
     site.stop().await;
 }
 
@@ -172,6 +230,10 @@ async fn an_optimistic_attempt_without_a_conflict_is_not_repeated() {
     let client = site.client();
     assert_eq!(kind(completes(client.optimistic(&["sum"], async |_| Ok(None))).await), Rejected);
     assert_eq!(client.optimistic(&["sum"], async |_| Ok::<_, CallError>(Some(7))).await, Ok(7));
+
+    let written =
+        client.optimistic(&["sum"], async |mut watch| watch.call(("INCR", "other")).await.map(|()| None));
+    assert_eq!(kind(completes(written).await), HasWritten);
 
     let popped = client.optimistic(&["jobs"], async |watch| {
         let committed = watch.atomic::<(Option<()>, u64)>((("LPOP", "jobs"), ("INCR", "polls"))).await?;

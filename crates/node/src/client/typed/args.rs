@@ -24,7 +24,8 @@ use crate::client::{CallError, CallErrorKind};
 /// | `HashMap`, `BTreeMap` | those of each key and its value |
 /// | [`Command`] | all that it has |
 ///
-/// So `("HSET", key, &fields)` sets all fields of a map. A command without arguments is just its name. An `Option` is no
+/// So `("HSET", key, &fields)` sets all fields of a map. To store a collection as one value, wrap it in `Json`. A
+/// command without arguments is just its name. An `Option` is no
 /// argument, because Redis has no null value: add an optional part to a [`Command`], or store `Json(&option)`.
 ///
 /// ```compile_fail,E0277

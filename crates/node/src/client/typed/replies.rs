@@ -29,13 +29,24 @@ use crate::client::{CallError, CallErrorKind};
 /// | [`Value`] | any, unchanged |
 ///
 /// A flat list also converts to pairs, so the fields of a stream entry can be a map: `XRANGE` returns
-/// `Vec<(String, HashMap<String, String>)>`. Replies have the shapes of RESP3: `XREAD` returns a map from streams to such
+/// `Vec<(String, HashMap<String, String>)>`. The separate values of a command such as `MGET`, `HMGET` or `ZRANGE` without
+/// scores do not. Replies have the shapes of RESP3: `XREAD` returns a map from streams to such
 /// lists. To see a reply's shape, convert it to `Value`, and print that.
 #[diagnostic::on_unimplemented(note = "for a type of your own, use `quorate::Json<T>`")]
 pub trait FromReply: Sized {
     /// The length of a tuple. That many elements of a flat list make one value.
     #[doc(hidden)]
     const WIDTH: Option<usize> = None;
+
+    /// Whether it is a collection that would group a flat list.
+    #[doc(hidden)]
+    const PAIRS: bool = false;
+
+    /// Whether its element at this position is such a collection.
+    #[doc(hidden)]
+    fn has_pairs_at(_position: usize) -> bool {
+        false
+    }
 
     #[doc(hidden)]
     fn from_reply(reply: &Value) -> Result<Self, Mismatch>;
@@ -61,7 +72,7 @@ pub struct Mismatch {
 
 impl Mismatch {
     #[cold]
-    fn of<T>(reply: &Value, detail: &str) -> Mismatch {
+    pub(super) fn of<T>(reply: &Value, detail: &str) -> Mismatch {
         let kind = match reply {
             Value::Null => "null".to_owned(),
             Value::Integer(_) | Value::BigNumber(_) => "an integer".to_owned(),
@@ -129,6 +140,18 @@ fn elements<T: FromReply, C>(reply: &Value) -> Result<Vec<T>, Mismatch> {
             .map(|(at, group)| element(at, &Value::Array(group.to_vec())))
             .collect(),
         _ => (0..).zip(items.iter()).map(|(at, item)| element(at, item)).collect(),
+    }
+}
+
+/// The members of a set must stay distinct. Those of a list need not be.
+fn set<T: FromReply, C: FromIterator<T>>(reply: &Value, len: fn(&C) -> usize) -> Result<C, Mismatch> {
+    let members = elements::<T, C>(reply)?;
+    let (count, set) = (members.len(), C::from_iter(members));
+    match reply {
+        Value::Set(_) if len(&set) != count => {
+            Err(Mismatch::of::<C>(reply, " whose members convert to the same value"))
+        }
+        _ => Ok(set),
     }
 }
 
@@ -250,6 +273,12 @@ fn is_none<T: FromReply>(reply: &Value) -> bool {
 }
 
 impl<T: FromReply> FromReply for Option<T> {
+    const PAIRS: bool = T::PAIRS;
+
+    fn has_pairs_at(position: usize) -> bool {
+        T::has_pairs_at(position)
+    }
+
     fn from_reply(reply: &Value) -> Result<Option<T>, Mismatch> {
         if is_none::<T>(reply) { Ok(None) } else { T::from_reply(reply).map(Some) }
     }
@@ -261,30 +290,44 @@ impl<T: FromReply> FromReply for Option<T> {
 }
 
 impl<T: FromReply> FromReply for Vec<T> {
+    const PAIRS: bool = matches!(T::WIDTH, Some(2..));
+
+    fn has_pairs_at(position: usize) -> bool {
+        T::PAIRS || Self::PAIRS && T::WIDTH.is_some_and(|width| T::has_pairs_at(position % width))
+    }
+
     fn from_reply(reply: &Value) -> Result<Vec<T>, Mismatch> {
         elements::<T, Self>(reply)
     }
 }
 
 impl<T: FromReply + Eq + Hash, S: BuildHasher + Default> FromReply for HashSet<T, S> {
+    const PAIRS: bool = Vec::<T>::PAIRS;
+
     fn from_reply(reply: &Value) -> Result<Self, Mismatch> {
-        elements::<T, Self>(reply).map(Self::from_iter)
+        set(reply, Self::len)
     }
 }
 
 impl<T: FromReply + Ord> FromReply for BTreeSet<T> {
+    const PAIRS: bool = Vec::<T>::PAIRS;
+
     fn from_reply(reply: &Value) -> Result<Self, Mismatch> {
-        elements::<T, Self>(reply).map(Self::from_iter)
+        set(reply, Self::len)
     }
 }
 
 impl<K: FromReply + Eq + Hash, V: FromReply, S: BuildHasher + Default> FromReply for HashMap<K, V, S> {
+    const PAIRS: bool = true;
+
     fn from_reply(reply: &Value) -> Result<Self, Mismatch> {
         map(reply, Self::len)
     }
 }
 
 impl<K: FromReply + Ord, V: FromReply> FromReply for BTreeMap<K, V> {
+    const PAIRS: bool = true;
+
     fn from_reply(reply: &Value) -> Result<Self, Mismatch> {
         map(reply, Self::len)
     }
@@ -295,6 +338,10 @@ macro_rules! tuples {
     ($first:ident $($name:ident)*) => {
         impl<$first: FromReply, $($name: FromReply),*> FromReply for ($first, $($name,)*) {
             const WIDTH: Option<usize> = Some([stringify!($first), $(stringify!($name)),*].len());
+
+            fn has_pairs_at(position: usize) -> bool {
+                [$first::PAIRS, $($name::PAIRS),*].get(position) == Some(&true)
+            }
 
             fn from_reply(reply: &Value) -> Result<Self, Mismatch> {
                 let items = elements_of::<Self>(reply)?;

@@ -131,8 +131,8 @@ fn a_wrong_type_is_an_error_that_names_the_command_and_both_types() {
         "Json<u32>, found a string with JSON of another type at line 1, column 8"
     );
     assert_eq!(
-        found(message::<HashMap<u32, u32>>(Value::Array(vec![Value::Integer(1); 4]))),
-        "HashMap<u32, u32>, found a list of 4 that repeats a key"
+        found(message::<HashMap<u32, u32>>(Value::Map(vec![(Value::Integer(1), Value::Integer(2)); 2]))),
+        "HashMap<u32, u32>, found a map of 2 that repeats a key"
     );
 }
 
