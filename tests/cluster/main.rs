@@ -48,6 +48,7 @@ mod recovery;
 mod replay;
 mod restart;
 mod restore;
+mod revocations;
 mod secrets;
 mod sentinel;
 mod sites;

@@ -11,7 +11,7 @@ use redis::sentinel::{SentinelClient, SentinelServerType};
 use crate::{call, call_line, call_ok, sample, start_cluster, wait_for};
 
 /// Returns the Sentinel addresses that the nodes advertise. The system chose their ports.
-fn sentinels(cluster: &Cluster) -> Vec<SocketAddr> {
+pub(crate) fn sentinels(cluster: &Cluster) -> Vec<SocketAddr> {
     wait_for("all nodes advertise their Sentinel ports", || {
         let status = cluster.nodes[0].get("/v1/cluster").ok()?;
         let nodes = status["nodes"].as_object()?;

@@ -4,7 +4,7 @@
 
 use std::io;
 
-use quorate_history::{Action, KeyOp, Reply, Step};
+use quorate_history::{Action, KeyOp, Reply, Step, UserChange};
 use quorate_resp::Value;
 
 /// Why a request has no successful reply.
@@ -97,7 +97,27 @@ pub async fn execute(connection: &mut impl Transport, action: &Action) -> Result
             let info = call(connection, &["INFO", "quorate"]).await?;
             Ok(loss_report(info.as_text().unwrap_or_default()))
         }
+        Action::ChangeUser { user, change } => change_user(connection, user, change).await,
+        Action::LogIn { user, password } => call(connection, &["AUTH", user, password]).await,
+        Action::Access { user, writes: true } => call(connection, &["INCR", user]).await,
+        Action::Access { user, writes: false } => call(connection, &["GET", user]).await,
         _ => stream_command(connection, action).await,
+    }
+}
+
+async fn change_user(
+    connection: &mut impl Transport,
+    user: &str,
+    change: &UserChange,
+) -> Result<Reply, RequestError> {
+    match change {
+        UserChange::Define { password, is_permitted } => {
+            let (password, keys) =
+                (format!(">{password}"), if *is_permitted { "allkeys" } else { "resetkeys" });
+            call(connection, &["ACL", "SETUSER", user, "reset", "on", &password, keys, "+get", "+incr"]).await
+        }
+        UserChange::EndLogins => call(connection, &["CLIENT", "KILL", "USER", user]).await,
+        UserChange::Delete => call(connection, &["ACL", "DELUSER", user]).await,
     }
 }
 

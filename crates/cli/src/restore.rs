@@ -128,7 +128,7 @@ fn from_archive(args: &RestoreArgs, location: &str, options: &ServeOptions) -> R
     if !args.json {
         output::line(&format!(
             "to restore exactly this state on another node, use --to {} --cluster {}{}",
-            restored.exact,
+            quorate_settings::shell_word(restored.exact.to_string()),
             restored.cluster,
             if args.reset_time { " --reset-time" } else { "" }
         ));

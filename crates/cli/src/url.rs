@@ -71,7 +71,11 @@ fn choose(mut running: Vec<LocalCluster>, here: &Path) -> Result<Option<LocalClu
         return Ok(Some(one.clone()));
     }
     let named = |local: &LocalCluster| {
-        format!("--url {} ({})", local.urls.first().map_or("", String::as_str), local.dir.display())
+        format!(
+            "--url {} ({})",
+            quorate_settings::shell_word(local.urls.first().map_or("", String::as_str)),
+            local.dir.display()
+        )
     };
     let all: Vec<_> = running.iter().map(named).collect();
     Err(usage(format!("several `quorate dev` clusters are running; choose one: {}", all.join(", "))))

@@ -76,8 +76,10 @@ fn archive(source: &ArchiveSource, options: &VerifyArgs) -> Result<(), Failure> 
     };
     if let Err(failure) = verifier.run() {
         let Some(time_ms) = verifier.resume_ms else { return Err(failure) };
-        let hint =
-            format!("the verification is incomplete (resume with --since \"{}\")", format_time(time_ms));
+        let hint = format!(
+            "the verification is incomplete (resume with --since {})",
+            quorate_settings::shell_word(format_time(time_ms))
+        );
         return Err(Failure::new(failure.code, failure.reason.context(hint)));
     }
     verifier.report()
@@ -317,9 +319,9 @@ impl Verifier<'_> {
     fn reached(&mut self, snapshot: &Snapshot) {
         self.counts.snapshots += 1;
         self.resume_ms = Some(snapshot.time_ms);
-        let (index, time) = (snapshot.index, format_time(snapshot.time_ms));
+        let (index, time) = (snapshot.index, quorate_settings::shell_word(format_time(snapshot.time_ms)));
         self.progress
-            .note(&format!("checked up to the snapshot of entry {index}; --since \"{time}\" resumes here"));
+            .note(&format!("checked up to the snapshot of entry {index}; --since {time} resumes here"));
     }
 
     /// Records a defect. An unreachable store stays an error.

@@ -83,7 +83,7 @@ impl AdminBackend for Fake {
     fn ready(&self) -> Result<(), quorate_engine::NotReady> {
         Ok(())
     }
-    fn users(&self) -> BoxFuture<'_, Result<quorate_commands::Users, Refusal>> {
+    fn users(&self, _must_be_current: bool) -> BoxFuture<'_, Result<quorate_commands::Users, Refusal>> {
         panic!("these tests send no Redis login")
     }
 }

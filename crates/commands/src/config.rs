@@ -2,7 +2,7 @@
 
 use quorate_resp::Reply;
 
-use crate::settings::is_node_local;
+use crate::settings::{is_node_local, is_password};
 use crate::{Args, Error, LocalNode, Read, Route, SessionCommand, Settings, Write};
 
 /// `CONFIG GET pattern …`
@@ -25,6 +25,8 @@ pub fn write_config(settings: &Settings, node: Option<&dyn LocalNode>, args: Arg
             && let Some(level) = node.and_then(LocalNode::log_level)
         {
             level.clone_into(&mut value);
+        } else if is_password(name.as_bytes()) {
+            value = node.and_then(|node| node.recall_password(&value)).unwrap_or(value);
         }
         reply.bulk(name.as_bytes());
         reply.bulk(value.as_bytes());

@@ -169,5 +169,10 @@ levels! {
         /// The library's [locks](decisions/0061-locks-outside-the-keyspace.md) are outside the keyspace. The entry that
         /// raises the level moves them there from their hash.
         LOCK_TABLE;
+        /// A request is [judged at its position](decisions/0062-requests-are-judged-where-they-take-effect.md): a batch
+        /// names the logins of its requests, and `CLIENT KILL USER` is logged.
+        JUDGED_REQUESTS;
+        /// The log and the settings hold only the hashes of `requirepass` and `masterauth`.
+        HASHED_PASSWORDS;
     }
 }

@@ -69,7 +69,10 @@ mod version;
 mod work_estimate;
 
 pub use accesses::Accesses;
-pub use acl::{AclDenied, DEFAULT_USER, DenialReason, InvalidUser, PasswordHash, User, Users};
+pub use acl::{
+    AclDenied, Credential, DEFAULT_USER, Denial, DenialReason, InvalidUser, PasswordHash, Principal, User,
+    Users,
+};
 pub use args::Args;
 pub use blocking::{
     BlockContext, PendingDeliveries, PendingDelivery, Ticket, UNBLOCKED, Unblock, UnblockOutcome,

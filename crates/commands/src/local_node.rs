@@ -35,6 +35,11 @@ pub trait LocalNode: fmt::Debug {
         None
     }
 
+    /// Returns the password that has this stored form, if the node knows it.
+    fn recall_password(&self, _stored: &str) -> Option<String> {
+        None
+    }
+
     /// Returns whether the client's lookups count as accesses for eviction.
     fn counts_accesses(&self) -> bool {
         false

@@ -28,6 +28,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use quorate_engine::session::{Backend, ConnectedClient, Flow, ServerContext, Session};
 use quorate_resp::{Decoder, ProtocolError, Request};
 use tokio::io::{AsyncRead, AsyncWriteExt};
@@ -124,6 +125,8 @@ enum Event {
     /// Other connections must run first.
     Yield,
     Tick,
+    /// The node has caught up since the client's login.
+    CaughtUp,
     /// The node needs the memory of the unused buffers.
     Release,
     End(End),
@@ -186,7 +189,15 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                 is_tick_slow = false;
                 tick.restart(CHECK_INTERVAL);
             }
-            match self.wait(&mut killed, (!draining).then_some(&mut drain), &mut tick).await {
+            let login = self.session.pending_login().map(Box::pin);
+            let wait = self.wait(&mut killed, (!draining).then_some(&mut drain), &mut tick);
+            let event = tokio::select! {
+                biased;
+                event = wait => event,
+                Some(true) = OptionFuture::from(login) => Event::CaughtUp,
+            };
+            match event {
+                Event::CaughtUp => self.session.confirm_login(),
                 Event::Progress => {}
                 // Written first, or the replies of all connections would be in memory together.
                 Event::Yield => match self.take_direct_replies().and_then(|_| self.write_ready()) {
@@ -213,6 +224,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         if end == End::AfterReplies {
             self.session.leave();
             tokio::select! {
+                biased;
                 () = killed => {}
                 written = self.flush_and_shutdown() => flushed = written,
             }

@@ -112,6 +112,12 @@ mod tests {
     #[test]
     fn any_entry() {
         let valid = kept::records("fixtures/v1/entries.txt").into_iter().map(|(_, bytes)| bytes);
+        let mut batch = BatchBuilder::with_capacity(0);
+        let credential = quorate_commands::Credential::Password(quorate_commands::PasswordHash::of(b"p"));
+        batch.set_principal(Some(quorate_commands::Principal { name: b"ann", version: 2, credential }));
+        batch.push_internal([&b"kill-user"[..], b"bob"].into_iter());
+        let origin = batch::Origin { node: quorate_raft::NodeId(1), incarnation: 1 };
+        let valid = valid.chain([batch.seal(origin, 1).to_vec()]);
         Parser::new("node-entry", entry, valid.collect()).rejects_truncated().fuzz(6000);
     }
 

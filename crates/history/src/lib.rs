@@ -29,12 +29,13 @@ mod queues;
 mod redelivery;
 mod streams;
 mod transactions;
+mod users;
 mod verdict;
 
 use std::time::Duration;
 
 pub use file::{FileError, read, write};
-pub use operation::{Action, Fault, History, KeyOp, Operation, Outcome, Reply, Step};
+pub use operation::{Action, Fault, History, KeyOp, Operation, Outcome, Reply, Step, UserChange};
 pub use power_cuts::{POWER_CUT, PowerCuts};
 pub use verdict::{Anomaly, AnomalyKind, Undecided, Verdict};
 
@@ -78,6 +79,7 @@ pub fn check_history(history: &History, tolerances: &Tolerances) -> Verdict {
     streams::check(operations, &mut verdict);
     late_writes::check(operations, tolerances.write_bound_micros, &mut verdict);
     messages::check(operations, &mut verdict);
+    users::check(operations, &mut verdict);
     power_cuts::check(history, &mut verdict);
     verdict
 }

@@ -214,6 +214,44 @@ pub enum Action {
     /// Queries the latest loss report. The reply has two cluster times in milliseconds: the time from which writes may
     /// be missing, and the time of the report. Both are 0 if there is no report.
     LossReport,
+    /// Changes a user. The reply is ignored.
+    ChangeUser {
+        /// The user.
+        user: String,
+        /// The change.
+        change: UserChange,
+    },
+    /// Logs the connection in (`AUTH`). The reply is ignored.
+    LogIn {
+        /// The user.
+        user: String,
+        /// The password.
+        password: String,
+    },
+    /// Uses the key that has the name of the connection's user. The reply is ignored.
+    Access {
+        /// The user.
+        user: String,
+        /// Whether it writes the key.
+        writes: bool,
+    },
+}
+
+/// A change of a user.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UserChange {
+    /// Creates the user, or replaces its rules (`ACL SETUSER`). Its logins stay valid.
+    Define {
+        /// Its only password.
+        password: String,
+        /// Whether it may use its key.
+        is_permitted: bool,
+    },
+    /// Ends its logins (`CLIENT KILL USER`).
+    EndLogins,
+    /// Deletes it, and so ends its logins (`ACL DELUSER`).
+    Delete,
 }
 
 /// An operation on one key.
@@ -377,6 +415,14 @@ impl fmt::Display for Action {
             Self::Append { list, element } => write!(f, "{list}: append {element}"),
             Self::ReadAppends { list } => write!(f, "{list}: read all elements"),
             Self::LossReport => f.write_str("query the loss report"),
+            Self::ChangeUser { user, change: UserChange::Define { password, is_permitted } } => {
+                let access = if *is_permitted { "with" } else { "without" };
+                write!(f, "{user}: define with password {password}, {access} access")
+            }
+            Self::ChangeUser { user, change: UserChange::EndLogins } => write!(f, "{user}: end all logins"),
+            Self::ChangeUser { user, change: UserChange::Delete } => write!(f, "{user}: delete"),
+            Self::LogIn { user, password } => write!(f, "{user}: log in with password {password}"),
+            Self::Access { user, writes } => write!(f, "{user}: {}", if *writes { "write" } else { "read" }),
         }
     }
 }

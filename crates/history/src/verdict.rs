@@ -54,6 +54,10 @@ pub enum AnomalyKind {
     LossTooLong,
     /// No loss report covers the writes that a power cut lost.
     LossUnreported,
+    /// A request succeeded although its password, its login or its permission had been revoked.
+    RevokedAccess,
+    /// A request was denied although it had the permission.
+    WrongDenial,
 }
 
 /// Behaviour that no correct store shows.
@@ -219,6 +223,8 @@ impl fmt::Display for AnomalyKind {
             Self::LossNotSuffix => "loss that is not a suffix",
             Self::LossTooLong => "loss beyond the bound",
             Self::LossUnreported => "unreported loss",
+            Self::RevokedAccess => "access after its revocation",
+            Self::WrongDenial => "denial of a granted permission",
         })
     }
 }

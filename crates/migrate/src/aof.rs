@@ -100,19 +100,20 @@ fn choose(dir: &Path, name: &Path, log: Files) -> Result<Files, Error> {
     if !dump.is_file() {
         return Ok(log);
     }
+    let (dump_word, log_word) = (quorate_settings::shell_word(&dump), quorate_settings::shell_word(&name));
     let (shown, name) = (dump.display(), name.display());
     match newest(&dump, &log.parts) {
         Newest::Log => Ok(log),
         Newest::Dump => {
             let note = format!(
                 "importing {shown} because it is newer than {name}; to import the AOF instead, run `quorate import \
-                 {name}`"
+                 {log_word}`"
             );
             Ok(Files { note: Some(note), ..Files::one(dump) })
         }
         Newest::Unclear => Err(Error::Usage(format!(
             "cannot tell from the file timestamps whether {shown} or {name} is newer; choose one: `quorate import \
-             {shown}` or `quorate import {name}`"
+             {dump_word}` or `quorate import {log_word}`"
         ))),
     }
 }

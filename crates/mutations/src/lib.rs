@@ -97,6 +97,11 @@ mutations! {
     RepliesSwapped "replies-swapped" "clients whose requests share a batch get each other's replies"
     FalseRefusal "false-refusal" "a request is rejected although it may take effect"
 
+    // Users.
+    UnjudgedWrite "unjudged-write" "a write is checked only against the users that its node has applied"
+    UnjudgedRead "unjudged-read" "a read is checked only against the users from before its read index"
+    OutdatedLogin "outdated-login" "a login is final although its node may have outdated users"
+
     // Connections.
     SetupRejected "setup-rejected" "a node that cannot serve rejects WATCH or a login, and keeps the connection"
     SilentRejected "silent-rejected" "a write without a reply is rejected, and its connection stays open"

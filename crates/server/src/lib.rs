@@ -24,7 +24,6 @@ pub mod settings;
 mod socket_options;
 mod targets;
 mod task_group;
-mod tcp_table;
 #[cfg(test)]
 mod test_node;
 mod unusable_files;

@@ -447,7 +447,7 @@ impl Tls {
 fn warn_of_readable_secrets(options: &ServeOptions) {
     for (name, _, path) in options.secret_files() {
         if is_world_readable(path) {
-            let path = path.display();
+            let path = quorate_settings::shell_word(path);
             tracing::warn!(
                 "{name}: every user on this host can read the file; fix it with: chmod o-r {path}"
             );

@@ -2,7 +2,7 @@
 //!
 //! Flags, environment variables, the configuration file, help, `docs/configuration.md`, the server's options and the
 //! defaults of the embedding API all derive from this table. The crate also has the `HOST:PORT` parser, the cluster
-//! id, terminal escaping and rounded sizes.
+//! id, terminal escaping, shell quoting and rounded sizes.
 //!
 //! List syntax and checks across settings are in `quorate-server` and `quorate-cli`. Cluster settings (`CONFIG SET`)
 //! are in `quorate-commands`.
@@ -20,6 +20,7 @@ mod generate;
 mod number;
 mod printable;
 mod row;
+mod shell;
 mod size;
 mod table;
 
@@ -29,6 +30,7 @@ pub use self::cluster_id::{ClusterId, InvalidClusterId, id_as_number};
 pub use self::number::{Bounds, InvalidNumber, Number, OutOfBounds, Unit};
 pub use self::printable::printable;
 pub use self::row::Row;
+pub use self::shell::shell_word;
 pub use self::size::{human_bytes, short_bytes};
 pub use self::table::*;
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
+use quorate_settings::shell_word;
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -86,7 +87,7 @@ impl Files {
                 Certificate::parse(cert).is_some_and(|cert| cert.public_key_info == public.as_ref())
             };
             let own = certs.iter().position(matches).ok_or_else(|| {
-                let (cert, key) = (self.cert.display(), self.key.display());
+                let (cert, key) = (shell_word(&self.cert), shell_word(&self.key));
                 Error::Together(format!(
                     "the private key in {key} does not match the certificate in {cert}; compare \
                      `openssl pkey -in {key} -pubout` with `openssl x509 -in {cert} -noout -pubkey`"
@@ -209,7 +210,7 @@ fn key_section(path: &Path, bytes: &[u8]) -> Result<Section, Error> {
             path,
             &format!(
                 "encrypted private keys are not supported; decrypt the key with `openssl pkey -in {} -out KEY`",
-                path.display()
+                shell_word(path)
             ),
         )),
     }
@@ -233,7 +234,7 @@ fn is_pkcs12(bytes: &[u8]) -> bool {
 
 /// Describes the file's actual format, and how to convert it; empty if that is unknown.
 fn other_format(path: &Path, bytes: &[u8], sections: &[Section]) -> String {
-    let path = path.display();
+    let path = shell_word(path);
     let has = |label: &str| sections.iter().any(|section| section.label.ends_with(label));
     if is_pkcs12(bytes) {
         format!("; convert this PKCS #12 archive with `openssl pkcs12 -in {path} -nodes -out PEM`")
@@ -260,7 +261,7 @@ fn corrupt_certificate(path: &Path, number: usize) -> Error {
     let what = format!(
         "invalid or corrupt PEM file: certificate {number} cannot be parsed; inspect it with `openssl storeutl \
          -noout -text -certs {}`",
-        path.display()
+        shell_word(path)
     );
     invalid_contents(path, &what)
 }

@@ -92,7 +92,10 @@ fn broken_connection(url: &str, server: &str, error: &io::Error) -> CallError {
 pub(super) fn path_hint(url: &str) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
     let bare = url.strip_suffix(uri.path()).filter(|_| uri.path() != "/")?;
-    Some(format!("{url} includes a path; to reach a node directly, use --url {bare}"))
+    Some(format!(
+        "{url} includes a path; to reach a node directly, use --url {}",
+        quorate_settings::shell_word(bare)
+    ))
 }
 
 /// The server speaks another protocol, so the request had no effect.

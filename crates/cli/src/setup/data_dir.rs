@@ -80,7 +80,7 @@ pub(super) fn check(
         return Err(rejected(format!(
             "data-dir {} is on a volume that is not mounted; mount {}, or remove it from /etc/fstab",
             to.display(),
-            volume.display()
+            quorate_settings::shell_word(volume)
         )));
     }
 

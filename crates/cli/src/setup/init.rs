@@ -529,9 +529,3 @@ fn new_identity(
     files.check_as_peer(host).map_err(rejected)?;
     Ok(Identity { certificate: read_required(&files.cert)?, key: read_required(&files.key)? })
 }
-
-/// Returns a path as a word of a shell command.
-pub(super) fn quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    shlex::try_quote(&text).expect("an argument holds no NUL").into_owned()
-}

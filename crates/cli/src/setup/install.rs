@@ -224,7 +224,10 @@ pub(crate) fn run(args: &InstallArgs) -> Result<(), Failure> {
     } else {
         output::line(&match is_packaged {
             true => "To start the node, run this command again with --start.".to_owned(),
-            false => format!("To start the node, run: quorate serve --config {}", config.display()),
+            false => format!(
+                "To start the node, run: quorate serve --config {}",
+                quorate_settings::shell_word(config)
+            ),
         });
         Ok(())
     }

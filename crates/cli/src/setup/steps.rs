@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use quorate_settings::{ARCHIVE, HostPort, RESP_BIND};
 
 use super::bundle::Bundle;
-use super::init::{CA_KEY, InitArgs, bundle_name, quoted};
+use quorate_settings::shell_word;
+
+use super::init::{CA_KEY, InitArgs, bundle_name};
 use super::rotation::{Credential, NEXT_CA_CERTIFICATE};
 use super::site::Site;
 use super::{ADMIN_TOKEN, CA_CERTIFICATE, PASSWORD};
@@ -28,13 +30,16 @@ impl Written {
 
 pub(super) fn install(args: &InitArgs, hosts: &[&String], flags: &str) -> String {
     let line = |host: &&String| {
-        format!("  ssh root@{host} quorate install {flags} < {}\n", quoted(&args.dir.join(bundle_name(host))))
+        format!(
+            "  ssh root@{host} quorate install {flags} < {}\n",
+            shell_word(args.dir.join(bundle_name(host)))
+        )
     };
     hosts.iter().map(line).collect()
 }
 
 pub(super) fn first(args: &InitArgs, site: &Site, before: Option<&Site>) -> String {
-    let (dir, file) = (args.dir.display(), |name: &str| quoted(&args.dir.join(name)));
+    let (dir, file) = (args.dir.display(), |name: &str| shell_word(args.dir.join(name)));
     let first = &site.hosts[0];
     let mut text = match before {
         None => {
@@ -179,7 +184,7 @@ fn change_members(args: &InitArgs, site: &Site, before: &Site, new: &[&String]) 
 }
 
 fn continue_rotation(args: &InitArgs) -> String {
-    let file = |name: &str| quoted(&args.dir.join(name));
+    let file = |name: &str| shell_word(args.dir.join(name));
     let mut text = String::new();
     for credential in &args.rotate {
         text += &match credential {

@@ -1,13 +1,16 @@
-//! Replaces the passwords of `ACL SETUSER` by their hashes before the request enters the log.
+//! Replaces the passwords of `ACL SETUSER` and `CONFIG SET` by their hashes before the request enters the log.
 //!
-//! `>password` becomes `#hash` and `<password` becomes `!hash`, which every version applies with the same effect.
+//! `>password` becomes `#hash` and `<password` becomes `!hash`, which every version applies with the same effect. A
+//! setting gets its [stored form](crate::settings::stored_password), which needs a feature level.
+//!
 //! Invariants: a valid request stays valid and an invalid one invalid; the client's error reply quotes the rule as it
 //! was typed.
 
 use quorate_resp::{Reply, Request};
 
 use super::password::PasswordHash;
-use crate::Command;
+use crate::settings::{is_password, logged_password};
+use crate::{Command, Redaction, State};
 
 /// The position of the first rule in `ACL SETUSER name rule …`.
 const FIRST_RULE: usize = 3;
@@ -15,8 +18,17 @@ const FIRST_RULE: usize = 3;
 impl Command {
     /// The request as it is written to the log, if that differs from the request as it was sent.
     #[inline]
-    pub fn with_hashed_passwords(&self, request: &Request) -> Option<Request> {
-        self.has_acl_rules.then(|| Request::from_args(hash_rules(request, |_, _| {})))
+    pub fn with_hashed_passwords(&self, request: &Request, level: u32) -> Option<Request> {
+        match self.hidden {
+            Redaction::Secrets if level >= State::HASHED_PASSWORDS => Some(hash_settings(request)),
+            _ => self.has_acl_rules.then(|| Request::from_args(hash_rules(request, |_, _| {}))),
+        }
+    }
+
+    /// Returns the passwords that a request gives to settings.
+    pub fn password_arguments<'a>(&self, request: &'a Request) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let end = if matches!(self.hidden, Redaction::Secrets) { request.len() } else { 0 };
+        (0..end).filter(|index| holds_password(request, *index)).map(|index| request.arg(index))
     }
 
     /// Puts the typed rules of `request` back into the reply that begins at `start`, if that is an error.
@@ -26,6 +38,20 @@ impl Command {
             restore(request, reply, start);
         }
     }
+}
+
+/// Whether an argument of `CONFIG SET` follows the name of a password. In a request that lacks an earlier value, it stands
+/// where a name is expected.
+fn holds_password(request: &Request, index: usize) -> bool {
+    index > 2 && is_password(request.arg(index - 1)) && (index % 2 == 1 || request.len() % 2 == 1)
+}
+
+fn hash_settings(request: &Request) -> Request {
+    let logged = |(index, arg): (usize, &[u8])| match holds_password(request, index) {
+        true => logged_password(arg),
+        false => arg.to_vec(),
+    };
+    Request::from_args(request.args().enumerate().map(logged).collect::<Vec<_>>())
 }
 
 fn restore(request: &Request, reply: &mut Reply, start: usize) {
@@ -115,7 +141,7 @@ mod tests {
         fn hashing_changes_neither_the_user_nor_the_reply(rules in prop::collection::vec(prop::sample::select(RULES.to_vec()), 0..5)) {
             let setuser = lookup(b"acl").and_then(|acl| acl.subcommand(b"setuser")).expect("the command exists");
             let typed = Request::from_args([vec!["ACL", "SETUSER", "u"], rules].concat());
-            let hashed = setuser.with_hashed_passwords(&typed).expect("the command takes ACL rules");
+            let hashed = setuser.with_hashed_passwords(&typed, 0).expect("the command takes ACL rules");
             prop_assert!(hashed.args().all(|arg| !String::from_utf8_lossy(arg).contains("secret")));
             let ((expected_users, expected), (users, mut reply)) = (apply(&typed), apply(&hashed));
             setuser.restore_passwords(&typed, &mut reply, 0);

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 
 /// The SHA-256 of a password.
 #[derive(Clone, Copy)]
-pub struct PasswordHash([u8; 32]);
+pub struct PasswordHash(pub [u8; 32]);
 
 impl PasswordHash {
     /// Hashes a password.

@@ -92,11 +92,11 @@ impl User {
 
     /// Whether the user is enabled and accepts this password.
     pub fn admits(&self, password: &[u8]) -> bool {
-        if !self.enabled || self.nopass {
-            return self.enabled;
-        }
-        let given = PasswordHash::of(password);
-        self.passwords.iter().fold(false, |found, known| found | (*known == given))
+        self.admits_hash(PasswordHash::of(password))
+    }
+
+    pub(super) fn admits_hash(&self, given: PasswordHash) -> bool {
+        self.enabled && self.passwords.iter().fold(self.nopass, |found, known| found | (*known == given))
     }
 
     /// Applies one rule.

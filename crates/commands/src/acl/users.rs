@@ -1,14 +1,15 @@
 //! The cluster's ACL users.
 //!
-//! The default user always exists, changes are atomic, and a clone is a cheap snapshot. Every user equals the result of
+//! The default user always exists, changes are atomic, and a clone is a cheap snapshot. A change takes logarithmic time. Every user equals the result of
 //! applying its own rules to a new user, so a snapshot restores it exactly. [`RULES_BYTES_MAX`] and [`USERS_MAX`] make
 //! users fit a snapshot's blocks.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
+use quorate_keyspace::{CowTree, TreeItem};
 
+use super::password::PasswordHash;
 use super::rule::{has_spaces, merge_selector_args};
 use super::user::User;
 use crate::Error;
@@ -23,14 +24,24 @@ pub(crate) const RULES_MAX: usize = 4096;
 const USERS_MAX: usize = 10_000;
 
 /// All users, by name.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Users {
-    by_name: Arc<BTreeMap<Bytes, Arc<User>>>,
+    by_name: CowTree<Account>,
+    version: u64,
 }
 
+#[derive(Debug, Clone)]
+pub(crate) struct Account {
+    pub(crate) user: Arc<User>,
+    /// The version that has created the user, or has last ended its logins.
+    pub(crate) logins_since: u64,
+}
+
+impl TreeItem for Account {}
+
 static DEFAULT: LazyLock<Users> = LazyLock::new(|| {
-    let user = Arc::new(User::default_user());
-    Users { by_name: Arc::new(BTreeMap::from([(user.name().clone(), user)])) }
+    let account = Account { user: Arc::new(User::default_user()), logins_since: 0 };
+    Users { by_name: CowTree::from_iter([account]), version: 0 }
 });
 
 impl Default for Users {
@@ -39,10 +50,55 @@ impl Default for Users {
     }
 }
 
+/// Compares the definitions, and not their history.
+impl PartialEq for Users {
+    fn eq(&self, other: &Users) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for Users {}
+
 impl Users {
     /// Looks up a user by name.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
-        self.by_name.get(name)
+        self.account(name).map(|account| &account.user)
+    }
+
+    pub(super) fn account(&self, name: &[u8]) -> Option<&Account> {
+        let before = self.by_name.last_where(|account| **account.user.name() <= *name);
+        before.filter(|account| account.user.name() == name)
+    }
+
+    /// Returns the index of a user, or the index at which it belongs.
+    fn position(&self, name: &[u8]) -> Result<usize, usize> {
+        let index = self.by_name.partition_point(|account| **account.user.name() < *name);
+        if self.by_name.get(index).is_some_and(|next| next.user.name() == name) {
+            Ok(index)
+        } else {
+            Err(index)
+        }
+    }
+
+    /// Returns a number that rises with every change. It stays 0 below [`State::JUDGED_REQUESTS`](crate::State), because
+    /// older snapshots do not store it.
+    #[inline]
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(crate) fn set_version(&mut self, version: u64) {
+        self.version = version;
+    }
+
+    /// Counts a change, and returns the new version.
+    fn next_version(&mut self) -> u64 {
+        self.version += u64::from(self.version > 0);
+        self.version
+    }
+
+    pub(crate) fn accounts(&self) -> impl Iterator<Item = &Account> {
+        self.by_name.iter()
     }
 
     /// Returns the user that new connections start as.
@@ -52,7 +108,7 @@ impl Users {
 
     /// Iterates over the users in name order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<User>> {
-        self.by_name.values()
+        self.accounts().map(|account| &account.user)
     }
 
     /// Returns the number of users.
@@ -68,7 +124,7 @@ impl Users {
 
     /// Pointer comparison: `true` implies equality, but `false` does not imply a difference.
     pub fn is_same(&self, other: &Users) -> bool {
-        Arc::ptr_eq(&self.by_name, &other.by_name)
+        self.version == other.version && self.by_name.is_same(&other.by_name)
     }
 
     /// Creates or changes a user. Applies all rules or none. `log_position` dates a new user.
@@ -121,39 +177,56 @@ impl Users {
         Ok(())
     }
 
-    /// Replaces the default user's passwords. An empty password means `nopass`.
-    pub(crate) fn set_default_password(&mut self, password: &[u8]) {
+    /// Replaces the default user's passwords. `None` means `nopass`.
+    pub(crate) fn set_default_password(&mut self, password: Option<PasswordHash>) {
         let mut user = User::clone(self.default_user());
-        let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() };
-        for rule in [&b"resetpass"[..], &rule] {
-            user.apply(rule, false).expect("the built-in ACL rules are valid");
-        }
+        (user.nopass, user.passwords) = (password.is_none(), password.into_iter().collect());
         self.insert(user);
     }
 
     /// Removes a user, and returns whether it existed.
     pub(crate) fn remove(&mut self, name: &[u8]) -> bool {
         assert_ne!(name, DEFAULT_USER, "the default user cannot be removed");
-        self.get(name).is_some() && Arc::make_mut(&mut self.by_name).remove(name).is_some()
+        let Ok(index) = self.position(name) else { return false };
+        self.by_name.remove(index);
+        self.next_version();
+        true
+    }
+
+    /// Ends all logins of a user, as `CLIENT KILL USER` does.
+    pub fn end_logins(&mut self, name: &[u8]) {
+        if let Ok(index) = self.position(name) {
+            let version = self.next_version();
+            self.by_name.update(index, |account| account.logins_since = version);
+        }
     }
 
     /// Inserts a user from a snapshot. `rules` must be the output of [`User::rules`].
     pub(crate) fn restore<'a>(
         &mut self,
         name: &[u8],
-        created_at: u64,
+        (created_at, logins_since): (u64, u64),
         rules: impl IntoIterator<Item = &'a [u8]>,
     ) -> Result<(), Error> {
         let user = User::restore(name, created_at, rules).map_err(|error| {
             // Do not quote the rule: it may contain a password hash.
             Error::text(format!("ERR Error in the rules of user '{}': {error}", name.escape_ascii()))
         })?;
-        self.insert(user);
+        self.put(Account { user: Arc::new(user), logins_since });
         Ok(())
     }
 
     fn insert(&mut self, user: User) {
-        Arc::make_mut(&mut self.by_name).insert(user.name().clone(), Arc::new(user));
+        let version = self.next_version();
+        let logins_since = self.account(user.name()).map_or(version, |known| known.logins_since);
+        self.put(Account { user: Arc::new(user), logins_since });
+    }
+
+    fn put(&mut self, account: Account) {
+        match self.position(account.user.name()) {
+            Ok(index) => drop(self.by_name.update(index, |known| *known = account)),
+            Err(index) => self.by_name.insert(index, account),
+        }
     }
 }
 
@@ -210,7 +283,7 @@ mod tests {
             // The description is enough to restore the user.
             let mut restored = Users::default();
             let rules = users.get(b"u").expect("it was just made").rules();
-            restored.restore(b"u", 1, rules.iter().map(Vec::as_slice)).expect("its own rules");
+            restored.restore(b"u", (1, 0), rules.iter().map(Vec::as_slice)).expect("its own rules");
             assert_eq!(restored, users, "{expected}");
         }
         // Joined into one string, these rules would parse differently.
@@ -218,7 +291,7 @@ mod tests {
         users.set(b"u", &[b"(~a) ~b)"], 1, false).expect("a pattern may hold a parenthesis");
         let rules = users.get(b"u").expect("it was just made").rules();
         let mut restored = Users::default();
-        restored.restore(b"u", 1, rules.iter().map(Vec::as_slice)).expect("its own rules");
+        restored.restore(b"u", (1, 0), rules.iter().map(Vec::as_slice)).expect("its own rules");
         assert_eq!(restored, users);
         assert_eq!(described(&Users::default(), "default"), "on nopass sanitize-payload ~* &* +@all");
     }
@@ -276,10 +349,10 @@ mod tests {
     fn authentication_needs_an_enabled_user_and_a_valid_password() {
         let mut users = Users::default();
         assert!(users.authenticate(b"default", b"anything").is_some());
-        users.set_default_password(b"secret");
+        users.set_default_password(Some(PasswordHash::of(b"secret")));
         assert!(users.authenticate(b"default", b"anything").is_none());
         assert!(users.authenticate(b"default", b"secret").is_some());
-        users.set_default_password(b"");
+        users.set_default_password(None);
         assert!(users.authenticate(b"default", b"").is_some());
         users.set(b"u", &[b">a", b">b"], 7, false).expect("rules");
         assert!(users.authenticate(b"u", b"a").is_none(), "it is off");
@@ -288,6 +361,18 @@ mod tests {
         assert!(users.authenticate(b"u", b"c").is_none() && users.authenticate(b"v", b"a").is_none());
         assert_eq!(users.get(b"u").map(|user| user.born()), Some(7));
         assert!(users.remove(b"u") && !users.remove(b"u"));
+    }
+
+    #[test]
+    fn a_change_copies_few_of_the_users_that_a_snapshot_shares() {
+        let mut users = Users::default();
+        (1..USERS_MAX)
+            .for_each(|number| users.set(number.to_string().as_bytes(), &[], 1, false).expect("no rules"));
+        let snapshot = users.clone();
+        users.set(b"5000", &[b"on"], 2, false).expect("a rule");
+        assert!(users.remove(b"77") && !users.is_same(&snapshot) && snapshot.get(b"77").is_some());
+        let copied = snapshot.iter().filter(|user| Arc::strong_count(user) > 1).count();
+        assert!(copied < 200, "{copied}");
     }
 
     /// Generates a rule of any kind, from few names so that rules interact.
@@ -369,7 +454,7 @@ mod tests {
                 let Some(user) = users.get(b"u") else { continue };
                 let rules = user.rules();
                 let mut restored = users.clone();
-                restored.restore(b"u", 1, rules.iter().map(Vec::as_slice)).expect("its own rules");
+                restored.restore(b"u", (1, 0), rules.iter().map(Vec::as_slice)).expect("its own rules");
                 prop_assert_eq!(&restored, &users);
             }
         }

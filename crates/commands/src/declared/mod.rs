@@ -151,6 +151,14 @@ impl Declaration {
         &self.fingerprint
     }
 
+    /// The password that the file declares as `requirepass`.
+    pub fn password(&self) -> Option<&str> {
+        match &self.content {
+            Content::DefaultPassword(passwords) => Some(passwords.first()),
+            Content::Settings(_) | Content::Users(_) => None,
+        }
+    }
+
     /// Whether the file forbids access without a password.
     pub fn requires_login(&self) -> bool {
         match &self.content {

@@ -61,7 +61,7 @@ impl DeclaredSettings {
         wanted.extend(self.0.iter().map(|(name, (id, value))| (*name, (*id, value))));
         let names = Value::Text(self.0.keys().copied().collect::<Vec<_>>().join(" ").into());
         wanted.insert(DECLARED.row().name, (DECLARED, &names));
-        wanted.retain(|_, (id, value)| current.settings.value(*id) != *value);
+        wanted.retain(|_, (id, value)| !current.settings.has_value(*id, value));
         (!wanted.is_empty()).then(|| config_set(wanted.into_values()))
     }
 }

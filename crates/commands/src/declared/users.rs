@@ -8,10 +8,9 @@ use std::sync::Arc;
 
 use super::{Configuration, InvalidFile, Words, content_lines, invalid, parse_lines, words};
 use crate::acl::check_rules;
-use crate::settings::{SettingId, TEXT_BYTES_MAX};
+use crate::settings::{REQUIREPASS, TEXT_BYTES_MAX, Value, password_hash};
 use crate::{DEFAULT_USER, PasswordHash, User, Users};
 
-const REQUIREPASS: SettingId = SettingId::of("requirepass");
 /// A rotation needs two. A longer file is probably not a password file.
 const PASSWORDS_MAX: usize = 8;
 
@@ -96,6 +95,9 @@ impl DeclaredPasswords {
             if line.len() > TEXT_BYTES_MAX {
                 return Err(invalid(number, format!("the password is longer than {TEXT_BYTES_MAX} bytes")));
             }
+            if password_hash(line.as_bytes()) != Some(PasswordHash::of(line.as_bytes())) {
+                return Err(invalid(number, "expected a password, and not the hash that CONFIG GET shows"));
+            }
             if !passwords.iter().any(|known| known == line) {
                 passwords.push(line.to_owned());
             }
@@ -123,6 +125,10 @@ impl DeclaredPasswords {
         Ok(())
     }
 
+    pub(super) fn first(&self) -> &str {
+        &self.0[0]
+    }
+
     fn rules(&self) -> Words {
         let rule = |password: &String| format!("#{}", PasswordHash::of(password.as_bytes()).to_hex());
         self.0.iter().map(|password| rule(password).into_bytes()).collect()
@@ -140,7 +146,8 @@ impl DeclaredPasswords {
     pub(super) fn plan(&self, current: &Configuration) -> Vec<Words> {
         let mut known = current.users.default_user().rules();
         known.retain(|rule| is_password(rule));
-        let matches = known == self.rules() && current.settings.text(REQUIREPASS) == self.0[0];
+        let matches = known == self.rules()
+            && current.settings.has_value(REQUIREPASS, &Value::Text(self.0[0].as_str().into()));
         if matches { Vec::new() } else { self.commands() }
     }
 }

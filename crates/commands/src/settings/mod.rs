@@ -9,6 +9,7 @@ mod durability;
 mod gated;
 mod kind;
 mod node;
+mod passwords;
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -17,6 +18,8 @@ use quorate_keyspace::{HashLimits, SetLimits, SortedSetLimits};
 
 pub(crate) use self::gated::check_level;
 pub use self::kind::{Kind, OutputLimit, OutputLimits, TEXT_BYTES_MAX, Value, ValueError};
+pub(crate) use self::passwords::REQUIREPASS;
+pub use self::passwords::{PASSWORDS, is_password, logged_password, password_hash, stored_password};
 use crate::{Error, EventClasses, glob};
 
 /// One row of the settings table.

@@ -6,6 +6,7 @@
 //! snapshot := header settings* users* scripts* waiters* subscriptions* deliveries* locks* keyspace
 //! header   := 0x41 "QSTA" version:u16 clock:i64     clock in milliseconds since the Unix epoch
 //!             time:i64                              from version 6: the last TIME in the log, in microseconds
+//!             users:u64                             from version 7: the version of the users
 //! settings := 0x42 ( name_bytes:u8 name value_bytes:u16 value )*
 //! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script; 2 to 5: a library loaded by runtime V1 to V4
 //!                                                   (3 to 5 from the version of that number); 6: a script in the cache
@@ -17,9 +18,10 @@
 //!                                                   kind 0: a channel, 1: a pattern, 2: a shard channel
 //! deliveries := 0x47 bytes                          concatenated: see blocking/deliveries.rs; from version 2
 //! locks    := 0x48 bytes                            concatenated: see locks/table.rs; from version 7
-//! users    := 0x46 ( created_at:u64 name_bytes:u16 name rules:u16 ( rule_bytes:u16 rule )* )*
+//! users    := 0x46 ( created_at:u64 logins_since:u64 name_bytes:u16 name rules:u16 ( rule_bytes:u16 rule )* )*
 //!                                                   sorted by name, including `default`. Rules are those of ACL LIST;
-//!                                                   a selector is one rule. Omitted if `default` is the only user
+//!                                                   a selector is one rule. Before version 7, they have no
+//!                                                   `logins_since`, and are omitted if `default` is the only user
 //!                                                   and only requirepass restricts it.
 //! keyspace := the blocks of quorate-keyspace, whose first bytes differ from ours
 //! ```
@@ -40,8 +42,8 @@ use quorate_script::Runtime;
 
 use super::scripts::{CacheKind, SCRIPT_BYTES_MAX, Script, Scripts};
 use super::subscriptions::{SUBSCRIPTION_BYTES_MAX, SubscriptionKind, Subscriptions};
-use super::{REQUIREPASS, State, StateSnapshot};
-use crate::acl::{RULES_BYTES_MAX, RULES_MAX};
+use super::{State, StateSnapshot, default_password};
+use crate::acl::{Account, RULES_BYTES_MAX, RULES_MAX};
 use crate::blocking::{deliveries, waiters};
 use crate::locks::LockTable;
 use crate::scripting::runtime;
@@ -78,7 +80,7 @@ const REGISTRATION: u8 = 7;
 const BLOCK_BYTES_FULL: usize = 48 * 1024;
 
 const _: () = assert!(BLOCK_BYTES_FULL + TEXT_BYTES_MAX + 512 < 64 * 1024);
-const _: () = assert!(1 + 12 + RULES_BYTES_MAX + 2 * RULES_MAX <= 64 * 1024);
+const _: () = assert!(1 + 20 + RULES_BYTES_MAX + 2 * RULES_MAX <= 64 * 1024);
 const _: () = assert!(1 + 15 + SUBSCRIPTION_BYTES_MAX <= 64 * 1024);
 
 /// An error in decoding a snapshot.
@@ -179,6 +181,9 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     if version >= VERSION_WITH_TIME {
         head.extend_from_slice(&snapshot.time_micros.to_le_bytes());
     }
+    if version == VERSION {
+        head.extend_from_slice(&snapshot.users.version().to_le_bytes());
+    }
     let mut blocks = vec![head];
     let mut block = vec![SETTINGS];
     for (setting, value) in snapshot.settings.changed_with_secrets(Scope::Cluster) {
@@ -195,7 +200,7 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     if block.len() > 1 {
         blocks.push(block);
     }
-    push_users(&mut blocks, snapshot);
+    push_users(&mut blocks, snapshot, version);
     for (cache, kind) in [(CacheKind::Loaded, SCRIPT), (CacheKind::Evaluated, EVALUATED_SCRIPT)] {
         snapshot.scripts.codes(cache).for_each(|code| push_code(&mut blocks, kind, code));
     }
@@ -235,20 +240,22 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
 /// Returns the users implied by the settings alone: `default`, with `requirepass`.
 fn implied_users(settings: &Settings) -> Users {
     let mut users = Users::default();
-    let password = settings.text(REQUIREPASS);
-    if !password.is_empty() {
-        users.set_default_password(password.as_bytes());
+    if let Some(password) = default_password(settings, State::HASHED_PASSWORDS - 1) {
+        users.set_default_password(Some(password));
     }
     users
 }
 
-fn push_users(blocks: &mut Vec<Vec<u8>>, snapshot: &StateSnapshot) {
-    if snapshot.users == implied_users(&snapshot.settings) {
+fn push_users(blocks: &mut Vec<Vec<u8>>, snapshot: &StateSnapshot, version: u16) {
+    if version < VERSION && snapshot.users == implied_users(&snapshot.settings) {
         return;
     }
     let mut block = vec![USERS];
-    for user in snapshot.users.iter() {
+    for Account { user, logins_since } in snapshot.users.accounts() {
         let mut record = user.born().to_le_bytes().to_vec();
+        if version == VERSION {
+            record.extend_from_slice(&logins_since.to_le_bytes());
+        }
         let bounded = "users are bounded by RULES_BYTES_MAX";
         let put = |record: &mut Vec<u8>, text: &[u8]| {
             record.extend_from_slice(&u16::try_from(text.len()).expect(bounded).to_le_bytes());
@@ -293,6 +300,7 @@ pub struct StateDecoder {
     version: u16,
     clock: Option<Millis>,
     time_micros: i64,
+    users_version: u64,
     settings: Settings,
     scripts: Scripts,
     /// `None` until the first users block.
@@ -321,9 +329,7 @@ impl StateDecoder {
     pub fn push(&mut self, block: &[u8]) -> Result<(), DecodeError> {
         match (self.clock, block.split_first()) {
             (None, Some((&HEADER, head))) => {
-                let (version, clock, time_micros) = read_header(head)?;
-                self.version = version;
-                (self.clock, self.time_micros) = (Some(clock), time_micros);
+                self.read_header(head)?;
             }
             (None, _) => return Err(DecodeError::NoSnapshot),
             (Some(_), Some((&SETTINGS, records))) => self.read_settings(records)?,
@@ -352,7 +358,12 @@ impl StateDecoder {
         let deliveries = deliveries::decode(&self.deliveries).ok_or(DecodeError::Deliveries)?;
         let locks = LockTable::decode(&self.locks).ok_or(DecodeError::Locks)?;
         let StateDecoder { settings, scripts, users, subscriptions, .. } = self;
-        let users = users.unwrap_or_else(|| implied_users(&settings));
+        let mut users = match users {
+            Some(users) => users,
+            None if self.version < VERSION => implied_users(&settings),
+            None => return Err(DecodeError::Truncated),
+        };
+        users.set_version(self.users_version);
         // The highest that writes this version again. The caller knows the exact one.
         let feature_level = if self.version == VERSION { u32::MAX } else { State::STORED_FUNCTIONS - 1 };
         Ok(State {
@@ -384,10 +395,28 @@ impl StateDecoder {
         Ok(state)
     }
 
+    fn read_header(&mut self, head: &[u8]) -> Result<(), DecodeError> {
+        let head = head.strip_prefix(MAGIC.as_slice()).ok_or(DecodeError::NoSnapshot)?;
+        let (version, head) = head.split_first_chunk().ok_or(DecodeError::Truncated)?;
+        let found = u16::from_le_bytes(*version);
+        if !(VERSION_WITHOUT_DELIVERIES..=VERSION).contains(&found) {
+            return Err(DecodeError::Version { found });
+        }
+        let (clock, head) = split_word(head, true)?;
+        let (time, head) = split_word(head, found >= VERSION_WITH_TIME)?;
+        let (users_version, []) = split_word(head, found == VERSION)? else {
+            return Err(DecodeError::Truncated);
+        };
+        (self.version, self.users_version) = (found, users_version);
+        (self.clock, self.time_micros) = (Some(Millis(clock.cast_signed())), time.cast_signed());
+        Ok(())
+    }
+
     fn read_users(&mut self, mut records: &[u8]) -> Result<(), DecodeError> {
         let users = self.users.get_or_insert_default();
         while !records.is_empty() {
-            let (born, rest) = records.split_first_chunk().ok_or(DecodeError::Truncated)?;
+            let (born, rest) = split_word(records, true)?;
+            let (logins_since, rest) = split_word(rest, self.version == VERSION)?;
             let (name, rest) = split_text(rest)?;
             let (count, mut rest) = rest.split_first_chunk().ok_or(DecodeError::Truncated)?;
             let mut rules = Vec::new();
@@ -396,7 +425,7 @@ impl StateDecoder {
                 rules.push(rule);
                 rest = after;
             }
-            users.restore(name, u64::from_le_bytes(*born), rules).map_err(DecodeError::User)?;
+            users.restore(name, (born, logins_since), rules).map_err(DecodeError::User)?;
             records = rest;
         }
         Ok(())
@@ -479,21 +508,13 @@ impl StateDecoder {
     }
 }
 
-/// Returns the version, the clock, and the microseconds of `TIME`.
-fn read_header(head: &[u8]) -> Result<(u16, Millis, i64), DecodeError> {
-    let head = head.strip_prefix(MAGIC.as_slice()).ok_or(DecodeError::NoSnapshot)?;
-    let (version, head) = head.split_first_chunk().ok_or(DecodeError::Truncated)?;
-    let found = u16::from_le_bytes(*version);
-    if !(VERSION_WITHOUT_DELIVERIES..=VERSION).contains(&found) {
-        return Err(DecodeError::Version { found });
+/// Splits off a number of eight bytes. It is 0 in a version that does not store it.
+fn split_word(bytes: &[u8], is_stored: bool) -> Result<(u64, &[u8]), DecodeError> {
+    if !is_stored {
+        return Ok((0, bytes));
     }
-    let (clock, time) = head.split_first_chunk().ok_or(DecodeError::Truncated)?;
-    let time = match time {
-        [] if found < VERSION_WITH_TIME => [0; 8],
-        time if found >= VERSION_WITH_TIME => time.try_into().map_err(|_| DecodeError::Truncated)?,
-        _ => return Err(DecodeError::Truncated),
-    };
-    Ok((found, Millis(i64::from_le_bytes(*clock)), i64::from_le_bytes(time)))
+    let (word, rest) = bytes.split_first_chunk().ok_or(DecodeError::Truncated)?;
+    Ok((u64::from_le_bytes(*word), rest))
 }
 
 /// Splits off a byte string with a two-byte length prefix.

@@ -22,10 +22,8 @@ use crate::blocking::deliveries::DeliveryItem;
 use crate::blocking::waiters::QueuedWaiter;
 use crate::blocking::{PendingDeliveries, Waiters};
 use crate::locks::LockTable;
-use crate::settings::{SettingId, check_level};
-use crate::{Error, MemoryCeiling, Settings, Users};
-
-const REQUIREPASS: SettingId = SettingId::of("requirepass");
+use crate::settings::{REQUIREPASS, SettingId, check_level, password_hash};
+use crate::{Error, MemoryCeiling, PasswordHash, Settings, Users};
 
 /// Keyspace, settings, scripts, users, subscriptions, blocked clients, pending deliveries, locks and clock.
 #[derive(Debug)]
@@ -89,16 +87,28 @@ impl State {
         let mut settings = self.settings.clone();
         settings.set(pairs)?;
         self.check_databases(settings.databases())?;
-        self.settings = settings;
         if pairs.iter().any(|(name, _)| SettingId::find(name) == Some(REQUIREPASS)) {
-            self.users.set_default_password(self.settings.text(REQUIREPASS).as_bytes());
+            self.users.set_default_password(default_password(&settings, self.feature_level));
         }
+        if self.feature_level >= State::HASHED_PASSWORDS {
+            settings.hash_passwords();
+        }
+        self.settings = settings;
         Ok(())
+    }
+
+    /// Hashes the passwords and starts to count the changes of users, when the feature level reaches
+    /// [`State::JUDGED_REQUESTS`].
+    pub fn upgrade_users(&mut self) {
+        self.settings.hash_passwords();
+        self.users.set_version(self.users.version().max(1));
     }
 
     /// Deletes all users and passwords. `default` needs no password until `requirepass-file` is applied.
     pub fn forget_users(&mut self) {
+        let version = self.users.version();
         self.users = Users::default();
+        self.users.set_version(version);
         self.settings.set(&[(b"first-auth-placed", b"no")]).expect("the setting is a boolean");
         self.set_requirepass("");
     }
@@ -160,6 +170,14 @@ impl State {
     /// Computes a checksum over the whole state. See [`StateSnapshot::digest`].
     pub fn digest(&self) -> u64 {
         self.capture().into_digest()
+    }
+}
+
+/// Returns the password that `requirepass` gives the default user at a feature level.
+fn default_password(settings: &Settings, level: u32) -> Option<PasswordHash> {
+    match settings.text(REQUIREPASS).as_bytes() {
+        text if level >= State::HASHED_PASSWORDS => password_hash(text),
+        text => (!text.is_empty()).then(|| PasswordHash::of(text)),
     }
 }
 

@@ -198,6 +198,7 @@ impl StateMachine for Applier {
             self.shared.publish(replicated);
             self.shared.publish_members(members, replicated.highest_ids.clone());
             self.shared.durability.publish(&replicated.state.settings);
+            self.batcher.set_level(replicated.level);
             // Sessions use a copy of the settings and users.
             self.context.refresh(&replicated.state);
             let State { waiters, deliveries, keyspace, .. } = &mut replicated.state;

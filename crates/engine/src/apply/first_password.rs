@@ -10,6 +10,7 @@ use quorate_commands::State;
 
 use crate::apply::shared::SharedState;
 use crate::requests::batcher::Batcher;
+use quorate_machine::level;
 use quorate_machine::state::internal::{self, FIRST_PASSWORD_SET};
 
 /// A password that `Debug` does not show.
@@ -21,6 +22,10 @@ impl FirstPassword {
     pub fn new(text: impl Into<String>) -> FirstPassword {
         FirstPassword(text.into())
     }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        self.0.as_bytes()
+    }
 }
 
 impl fmt::Debug for FirstPassword {
@@ -29,6 +34,7 @@ impl fmt::Debug for FirstPassword {
     }
 }
 
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Proposes the initial password unless the cluster has had one. `is_settled` says whether the local state is known to
@@ -45,8 +51,11 @@ pub(crate) async fn propose(
         if !std::mem::replace(&mut reported, true) {
             report("waiting for a leader to set the initial password from requirepass-file".into());
         }
+        shared.wait_for_level(level::MIN).await;
+        // A restored cluster may be about to rise to this level. Beside an older member it does not.
+        let _ = tokio::time::timeout(LEVEL_TIMEOUT, shared.wait_for_level(State::HASHED_PASSWORDS)).await;
         // Whatever the outcome, the state shows whether it took effect.
-        if batcher.write_internal(internal::first_password(&password.0)).await.is_err() {
+        if batcher.write_internal(internal::first_password(&password.0, shared.level())).await.is_err() {
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }

@@ -27,6 +27,7 @@ use super::reading::ReadContext;
 use crate::clients::audit;
 use crate::clients::blocked::UnblockContext;
 use crate::clients::call_stats::CallContext;
+use crate::clients::identity::Identity;
 use crate::clients::key_access::CatchUp;
 use crate::clients::notifications::Notification;
 use crate::clients::registry::ConnectedClient;
@@ -50,6 +51,8 @@ pub(super) struct ClientFrontend<'a> {
     /// The client of the current request, if that may block.
     handle: Option<(BlockedClientHandle, Style)>,
     calls: CallContext<'a>,
+    /// The login of the current group.
+    identity: Option<Arc<Identity>>,
     /// Reads have their own seed, because they run only on this node.
     read_seed: u64,
     notifications: Vec<Notification>,
@@ -85,6 +88,7 @@ impl<'a> ClientFrontend<'a> {
             is_awaited: false,
             handle: None,
             calls: CallContext::in_log(&node.context),
+            identity: None,
             read_seed: 0,
             notifications: Vec::new(),
             replies: Vec::new(),
@@ -109,7 +113,7 @@ impl<'a> ClientFrontend<'a> {
     fn run_group(&mut self, batch: &mut Batch<'_>, pending: PendingGroup) -> Result<(), DecodeError> {
         let memory = &self.node.context.memory;
         let (summary, began) = (summarize(&pending.group.slots), self.calls.last_end());
-        self.calls.client = pending.group.client;
+        (self.calls.client, self.identity) = (pending.group.client, pending.group.identity);
         let (mut replies, mut discard) = (Reply::new(Protocol::Resp2), Reply::discarding());
         let mut is_whole = true;
         // Replies to the remaining groups of an evicted client would take the memory that its eviction has freed.
@@ -209,8 +213,7 @@ impl<'a> ClientFrontend<'a> {
                         if queued.command.is_write() {
                             batch.run_queued(this, reply);
                         } else {
-                            let user = transaction.user_of(queued);
-                            this.reads(batch.state()).read(queued.db, user, queued.command, args, reply);
+                            this.reads(batch.state()).read(queued.db, queued.command, args, reply);
                         }
                     }),
                 }
@@ -235,14 +238,16 @@ impl<'a> ClientFrontend<'a> {
 
     fn reads<'r>(&'r mut self, state: &'r State) -> ReadContext<'r> {
         let (now, seed) = (state.clock, &mut self.read_seed);
-        ReadContext { state, now, shown: now, seed, calls: &self.calls }
+        ReadContext { state, now, shown: now, seed, calls: &self.calls, identity: self.identity.as_deref() }
     }
 
     /// Records a write of this node in the audit trail and, if its client still waits, in the statistics.
     fn record_write(&self, state: &State, command: &'static Command, args: &[&[u8]], reply: &[u8]) {
         if command.changes_settings() {
             // A request that changes the slow log's threshold is measured against the new one.
-            self.node.context.refresh(state);
+            if command.parent == Some("config") {
+                self.node.context.refresh(state);
+            }
             audit::change(self.calls.client.as_deref(), command, args, reply);
         }
         self.calls.record_call(command, args, reply);
@@ -294,7 +299,11 @@ impl Frontend for ClientFrontend<'_> {
                 self.notifications.push(Notification::Recount)
             }
             Effect::BatchSkipped(origin) if origin == me => batcher.resend(),
-            Effect::Settings(state) => context.refresh(state),
+            Effect::Denied { denial, command, args } => self.calls.record_denial(denial, command, args),
+            Effect::Settings(state) => {
+                batcher.set_level(state.feature_level);
+                context.refresh(state);
+            }
             Effect::LargeCommand { state, adds_data } => {
                 self.node.memory_gate.around_large_command(state, adds_data);
             }

@@ -2,7 +2,8 @@
 //! position in the log. They run only on this node and never change the state.
 
 use quorate_commands::{
-    Args, Command, LocalNode, Read, ReplyTime, SHORT_WORK_BYTES_MAX, State, User, try_no_op, work_bytes,
+    Args, Command, Denial, LocalNode, Read, ReplyTime, SHORT_WORK_BYTES_MAX, State, User, try_no_op,
+    work_bytes,
 };
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_mutations::Mutation;
@@ -10,6 +11,7 @@ use quorate_resp::Reply;
 
 use super::memory_gate;
 use crate::clients::call_stats::CallContext;
+use crate::clients::identity::Identity;
 use crate::clients::notifications::Notification;
 use crate::clients::trial_stats::TrialStats;
 use crate::requests::group::Slot;
@@ -26,6 +28,20 @@ pub(crate) struct ReadContext<'a> {
     /// Seeds reads with random results.
     pub(crate) seed: &'a mut u64,
     pub(crate) calls: &'a CallContext<'a>,
+    /// The login that has admitted the reads.
+    pub(crate) identity: Option<&'a Identity>,
+}
+
+/// Judges a request that runs on this state without the log, like [`quorate_commands::Users::authorize`].
+#[inline]
+pub(crate) fn authorize<'s>(
+    state: &'s State,
+    identity: Option<&Identity>,
+    command: &Command,
+    args: Args<'_>,
+) -> Result<Option<&'s User>, Denial> {
+    let Some(identity) = identity.filter(|_| !Mutation::UnjudgedRead.is_on()) else { return Ok(None) };
+    Ok(state.users.authorize(identity.principal(), command, args)?.map(|user| &**user))
 }
 
 impl<'a> ReadContext<'a> {
@@ -33,11 +49,11 @@ impl<'a> ReadContext<'a> {
     pub(crate) fn run_slot(&mut self, slot: &mut Slot, reply: &mut Reply) {
         let start = reply.len();
         match slot {
-            Slot::Read { db, command, request, style, caller } => {
+            Slot::Read { db, command, request, style } => {
                 reply.set_protocol(style.protocol);
                 let args: RequestArgs<'_> = request.args().collect();
                 let args = Args::new(&args);
-                self.read(*db, caller.as_deref(), command, args, reply);
+                self.read(*db, command, args, reply);
                 if style.silent {
                     reply.truncate(start);
                 }
@@ -46,7 +62,7 @@ impl<'a> ReadContext<'a> {
                 let began = self.calls.last_end();
                 let unchanged = is_unchanged(self.state, self.now, transaction.watched());
                 transaction.write_reply(unchanged, reply, |queued, args, reply| {
-                    self.read(queued.db, transaction.user_of(queued), queued.command, args, reply);
+                    self.read(queued.db, queued.command, args, reply);
                 });
                 let took = self.calls.last_end().saturating_duration_since(began);
                 self.calls.count(transaction.command, took, &reply.as_bytes()[start..]);
@@ -68,14 +84,11 @@ impl<'a> ReadContext<'a> {
 
     /// Like [`ReadContext::run_slot`] for a script, if a trial completes it. Otherwise returns false, and has no effect.
     pub(crate) fn try_script(&mut self, slot: &Slot, reply: &mut Reply) -> bool {
-        let Slot::Read { db, command, request, style, caller } = slot else { return false };
-        let Some(stats) = TrialStats::new(self.calls) else { return false };
-        let read = Read {
-            node: Some(&stats),
-            lookups: Some(stats.lookups()),
-            ..self.next_read(*db, caller.as_deref())
-        };
+        let Slot::Read { db, command, request, style } = slot else { return false };
         let (args, start): (RequestArgs<'_>, _) = (request.args().collect(), reply.len());
+        let Ok(user) = authorize(self.state, self.identity, command, Args::new(&args)) else { return false };
+        let Some(stats) = TrialStats::new(self.calls) else { return false };
+        let read = Read { node: Some(&stats), lookups: Some(stats.lookups()), ..self.next_read(*db, user) };
         let bytes_max = self.calls.context.memory.read_reply_bytes_max(self.state, start);
         reply.set_protocol(style.protocol);
         if reply.bounded(bytes_max, |reply| try_no_op(&read, command, Args::new(&args), reply)) != Some(true)
@@ -109,16 +122,9 @@ impl<'a> ReadContext<'a> {
     }
 
     /// Runs a read and records its statistics.
-    pub(crate) fn read(
-        &mut self,
-        db: DbIndex,
-        user: Option<&User>,
-        command: &'static Command,
-        args: Args<'_>,
-        reply: &mut Reply,
-    ) {
+    pub(crate) fn read(&mut self, db: DbIndex, command: &'static Command, args: Args<'_>, reply: &mut Reply) {
         let start = reply.len();
-        self.read_uncounted(db, user, command, args, reply);
+        self.read_uncounted(db, command, args, reply);
         self.calls.record_call(command, args.from(0), &reply.as_bytes()[start..]);
     }
 
@@ -126,11 +132,17 @@ impl<'a> ReadContext<'a> {
     pub(crate) fn read_uncounted(
         &mut self,
         db: DbIndex,
-        user: Option<&User>,
         command: &'static Command,
         args: Args<'_>,
         reply: &mut Reply,
     ) {
+        let user = match authorize(self.state, self.identity, command, args) {
+            Ok(user) => user,
+            Err(denial) => {
+                self.calls.record_denial(&denial, command, args);
+                return reply.error(&denial.error(command, args).to_string());
+            }
+        };
         let (read, start) = (self.next_read(db, user), reply.len());
         // A session command that has joined a group, such as `PING` in a transaction.
         if let Some(run) = command.in_scripts {

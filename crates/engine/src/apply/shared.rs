@@ -408,9 +408,9 @@ impl SharedState {
         self.level() >= level::MIN
     }
 
-    pub(crate) async fn wait_for_serving_level(&self) {
+    pub(crate) async fn wait_for_level(&self, level: u32) {
         // The sender is a field of `self`.
-        let _ = self.applied.subscribe().wait_for(|_| self.has_serving_level()).await;
+        let _ = self.applied.subscribe().wait_for(|_| self.level() >= level).await;
     }
 
     /// Returns the number of keys, including expired ones that are not yet removed.

@@ -121,8 +121,8 @@ fn slot(part: &Part, state: &State) -> Slot {
                     let handle = BlockedClientHandle { deadline: None, client, wake: oneshot::channel().0 };
                     Slot::Wait { db, command, request, style, handle }
                 }
-                Route::Write(_) => Slot::Write { db, command, request, style, caller: None },
-                _ => Slot::Read { db, command, request, style, caller: None },
+                Route::Write(_) => Slot::Write { db, command, request, style },
+                _ => Slot::Read { db, command, request, style },
             }
         }
         Part::Transaction { commands, watches } => {
@@ -136,14 +136,7 @@ fn slot(part: &Part, state: &State) -> Slot {
                 Watches::Wrong => watched(Version(current.0 + 1)),
             };
             let (elements, command) = (commands.len(), queued("EXEC").command);
-            Slot::Transaction(Box::new(Transaction {
-                command,
-                watched,
-                commands,
-                elements,
-                style,
-                caller: None,
-            }))
+            Slot::Transaction(Box::new(Transaction { command, watched, commands, elements, style }))
         }
     }
 }

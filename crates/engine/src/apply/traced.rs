@@ -119,7 +119,7 @@ fn report(Crash { step, count }: Crash, data_dir: &Path) {
             "this node crashed while applying entry {index}. If it keeps crashing there, give it more \
              memory. If all nodes do, stop one, run `quorate recover {} FILE --before {index}`, and \
              restore FILE into a new cluster",
-            data_dir.display()
+            quorate_settings::shell_word(data_dir)
         ),
         Step::Snapshot(index) => tracing::error!(
             times = count,

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_commands::{
-    AclDenied, Args, CallOutcome, Command, Flag, LocalNode, LogLevel, Lookups, Settings, User,
+    AclDenied, Args, CallOutcome, Command, Denial, Flag, LocalNode, LogLevel, Lookups, Settings, User,
 };
 use quorate_keyspace::{DbIndex, Millis, Version};
 
@@ -164,6 +164,37 @@ impl<'a> CallContext<'a> {
         self.client.iter().for_each(|client| self.context.record_if_slow(client, command, took, args));
     }
 
+    /// Records that the users at a request's position do not let it run.
+    #[cold]
+    pub(crate) fn record_denial(&self, denial: &Denial, command: &'static Command, args: Args<'_>) {
+        let Some(client) = &self.client else { return };
+        match denial {
+            Denial::NeedsLogin => self.obstacle.set(Some("NOAUTH")),
+            // A library reconnects after a close, but would pass the error on.
+            Denial::Revoked if !client.is_direct_caller() => {
+                client.end_login();
+                client.kill();
+            }
+            Denial::Revoked => self.obstacle.set(Some("NOPERM")),
+            Denial::Forbidden(user, denied) => {
+                self.log_denial_in(Context::Toplevel, user, *denied, command, args)
+            }
+        }
+    }
+
+    fn log_denial_in(
+        &self,
+        context: Context,
+        user: &User,
+        denied: AclDenied,
+        command: &'static Command,
+        args: Args<'_>,
+    ) {
+        self.obstacle.set(Some("NOPERM"));
+        let client = self.client.as_ref().map(|client| client.line(&self.context.stats).to_string());
+        self.context.record_denial(context, user.name(), denied, command, args, client.unwrap_or_default());
+    }
+
     /// Counts a call and its error reply, if any.
     pub(crate) fn count(&self, command: &'static Command, took: Duration, reply: &[u8]) {
         let obstacle = self.obstacle.take();
@@ -263,6 +294,10 @@ impl LocalNode for CallContext<'_> {
         self.context.log().map(|log| log.level())
     }
 
+    fn recall_password(&self, stored: &str) -> Option<String> {
+        self.context.passwords.recall(stored)
+    }
+
     fn counts_accesses(&self) -> bool {
         !self.client.as_ref().is_some_and(|client| client.no_touch.load(Relaxed))
     }
@@ -332,16 +367,7 @@ impl LocalNode for CallContext<'_> {
     }
 
     fn log_denial(&self, user: &User, denied: AclDenied, command: &'static Command, args: Args<'_>) {
-        self.obstacle.set(Some("NOPERM"));
-        let client = self.client.as_ref().map(|client| client.line(&self.context.stats).to_string());
-        self.context.record_denial(
-            Context::Lua,
-            user.name(),
-            denied,
-            command,
-            args,
-            client.unwrap_or_default(),
-        );
+        self.log_denial_in(Context::Lua, user, denied, command, args);
     }
 
     fn log(&self, level: LogLevel, line: &[u8]) {

@@ -19,6 +19,7 @@ use super::latency::LatencyMonitor;
 use super::long_commands::LongCommands;
 use super::node_memory::NodeMemory;
 use super::outage::OutageState;
+use super::passwords::KnownPasswords;
 use super::pause::Pause;
 use super::permissions::Denials;
 use super::push_queue::OutputLimits;
@@ -99,6 +100,7 @@ pub struct ServerContext {
     pub(crate) unknown_commands: UnknownCommands,
     /// ACL denials.
     pub(crate) denials: Denials,
+    pub(crate) passwords: KnownPasswords,
     /// Hooks that the host application has installed.
     pub(crate) hooks: HostHooks,
     tunables: RwLock<Arc<Tunables>>,
@@ -179,6 +181,7 @@ impl ServerContext {
             key_sampler: KeySampler::default(),
             unknown_commands: UnknownCommands::default(),
             denials: Denials::default(),
+            passwords: KnownPasswords::default(),
             hooks: HostHooks::default(),
             long_commands: LongCommands::default(),
             script_threads: ScriptThreads::default(),
@@ -201,10 +204,8 @@ impl ServerContext {
     /// Copies the replicated settings and users if they have changed. Cheap if they have not.
     pub fn refresh(&self, state: &State) {
         self.key_accesses.note_scripts(state);
-        let is_current = |known: &Tunables| {
-            known.settings == state.settings
-                && (known.users.is_same(&state.users) || known.users == state.users)
-        };
+        let is_current =
+            |known: &Tunables| known.settings == state.settings && known.users.is_same(&state.users);
         if is_current(&self.tunables.read()) {
             return;
         }

@@ -133,7 +133,8 @@ impl ClientRegistry {
 }
 
 impl ConnectedClient {
-    fn listens(&self) -> bool {
+    /// Whether it receives anything that is not the immediate reply to a request.
+    pub(super) fn listens(&self) -> bool {
         let gets_pushes = self.may_idle() && !(Mutation::SubscriberKept.is_on() && self.is_subscribed());
         gets_pushes || self.tracking.load(Relaxed) != 0 || self.is_blocked()
     }

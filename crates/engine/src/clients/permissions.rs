@@ -1,16 +1,19 @@
 //! Counts ACL denials, and applies changes of ACL users to open connections.
 //!
 //! No connection outlives its user, or stays subscribed to a channel that its user may no longer access. Requests are
-//! checked in `session::acl`.
+//! admitted in `session::admit`, and judged again by [`Users::authorize`].
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 
 use bytes::Bytes;
-use quorate_commands::{AclDenied, Args, Command, DenialReason, SubscriptionKind, User, Users};
+use quorate_commands::{
+    AclDenied, Args, Command, Credential, Denial, DenialReason, SubscriptionKind, User, Users,
+};
 
 use super::acl_log::{AclLog, Context, DeniedEntry};
 use super::context::ServerContext;
+use super::identity::Identity;
 use super::registry::ConnectedClient;
 
 #[derive(Debug, Default)]
@@ -50,36 +53,56 @@ impl ServerContext {
         self.denials.log.record(entry, self.tunables().denials_max);
     }
 
-    /// Closes the connections of deleted users, and those with subscriptions that are now forbidden. Notifies the other
-    /// connections of changed users.
+    /// Closes the connections whose logins have ended, and those with subscriptions that are now forbidden. Notifies the
+    /// other connections of changed users. Its cost does not depend on the number of users.
     pub(crate) fn apply_user_changes(&self, before: &Users, now: &Users) {
         // First, so that each subscription is checked either here or when it is registered.
         self.notifications.set_users(now);
-        for user in before.iter() {
-            let next = now.get(user.name()).filter(|next| next.born() == user.born());
-            if next.is_some_and(|next| Arc::ptr_eq(next, user)) {
-                continue;
-            }
-            let has_forbidden_subscription = |client: &ConnectedClient, next: &User| {
-                self.notifications.any_subscription(client.id, |kind, name| {
-                    !next.may_listen(name, kind == SubscriptionKind::Pattern)
-                })
+        for client in self.clients.all() {
+            let Some(identity) = client.identity() else { continue };
+            let user = match client.ends_own_logins.load(SeqCst) {
+                true => now.get(identity.user.name()).cloned(),
+                false => client.current_user(&identity, now),
             };
-            let gone = User::gone(user.name());
-            for client in self.clients.all() {
-                let own = client.user();
-                let is_theirs = own.name() == user.name() && own.born() == user.born();
-                // An in-process caller has no connection to close.
-                match next.map(Arc::as_ref).or(client.is_direct_caller().then_some(&gone)) {
-                    _ if !is_theirs => {}
-                    Some(next)
-                        if next.listens_to_all_of(user) || !has_forbidden_subscription(&client, next) =>
-                    {
-                        client.permissions_changed.notify_one();
-                    }
-                    _ => client.revoke(),
-                }
+            // The session may have seen the change already, so its own user is no measure.
+            let old = before.get(identity.user.name()).unwrap_or(&identity.user);
+            let has_forbidden_subscription = |user: &User| {
+                !user.listens_to_all_of(old)
+                    && self.notifications.any_subscription(client.id, |kind, name| {
+                        !user.may_listen(name, kind == SubscriptionKind::Pattern)
+                    })
+            };
+            match user {
+                Some(user) if Arc::ptr_eq(&user, old) => {}
+                Some(user) if !has_forbidden_subscription(&user) => client.permissions_changed.notify_one(),
+                _ => client.end_login(),
             }
         }
+    }
+}
+
+impl ConnectedClient {
+    /// Returns the client's user after a change of the users, or `None` if its connection must be closed.
+    pub(crate) fn current_user(&self, identity: &Identity, users: &Users) -> Option<Arc<User>> {
+        match identity.user_in(users) {
+            Ok(user) => Some(Arc::clone(user)),
+            // An in-process caller has no connection to close, or to open again. So it outlasts `CLIENT KILL USER`.
+            Err(Denial::Revoked) if self.is_direct_caller() => {
+                let name = identity.user.name();
+                let user = users
+                    .get(name)
+                    .filter(|user| identity.is_of(user) && identity.credential == Credential::Confirmed);
+                Some(user.map_or_else(|| Arc::new(User::gone(name)), Arc::clone))
+            }
+            // Its next request is rejected.
+            Err(Denial::NeedsLogin) if !self.listens() => Some(Arc::clone(users.default_user())),
+            Err(_) => None,
+        }
+    }
+
+    /// Closes the connection after the replies to its running requests. It gets no further push.
+    pub(crate) fn end_login(&self) {
+        self.close_push_queue();
+        self.revoke();
     }
 }

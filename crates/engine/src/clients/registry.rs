@@ -19,6 +19,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use super::blocked::{Blocked, BlockingState};
 use super::buffer_limits::LimitDisconnections;
+use super::identity::Identity;
 use super::key_sampler::SampleRng;
 use super::late_writes::presence::Presence;
 use super::late_writes::stalls::Stalls;
@@ -79,7 +80,10 @@ pub struct ConnectedClient {
     /// Milliseconds from `created` to the last request.
     active_millis: AtomicU64,
     names: Mutex<Names>,
-    user: Mutex<Arc<User>>,
+    /// `None` if it is exempt from ACLs.
+    identity: Mutex<Option<Arc<Identity>>>,
+    /// Its own `CLIENT KILL USER`, which spares it, is on its way through the log. Its session checks the login afterwards.
+    pub(crate) ends_own_logins: AtomicBool,
     /// Signals that its user's permissions changed, so that a blocked request is checked again.
     pub(crate) permissions_changed: Notify,
     /// The application calls its session directly, without a connection.
@@ -223,7 +227,8 @@ impl ClientRegistry {
             created: Instant::now(),
             active_millis: AtomicU64::new(0),
             names: Mutex::default(),
-            user: Mutex::new(Arc::clone(Users::default().default_user())),
+            identity: Mutex::default(),
+            ends_own_logins: AtomicBool::new(false),
             permissions_changed: Notify::new(),
             is_direct_caller: AtomicBool::new(false),
             executing: AtomicBool::new(false),
@@ -361,11 +366,16 @@ impl ConnectedClient {
 
     /// Returns the connection's ACL user.
     pub fn user(&self) -> Arc<User> {
-        Arc::clone(&self.user.lock())
+        self.identity()
+            .map_or_else(|| Arc::clone(Users::default().default_user()), |own| Arc::clone(&own.user))
     }
 
-    pub(crate) fn set_user(&self, user: Arc<User>) {
-        *self.user.lock() = user;
+    pub(super) fn identity(&self) -> Option<Arc<Identity>> {
+        self.identity.lock().clone()
+    }
+
+    pub(crate) fn set_identity(&self, identity: Option<Arc<Identity>>) {
+        *self.identity.lock() = identity;
     }
 
     /// Closes the connection after the running requests have their replies, or at once if it is idle or blocked.

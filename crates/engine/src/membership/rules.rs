@@ -276,8 +276,10 @@ pub(crate) fn admit(
     if let Some((id, info)) = successor.filter(|_| disk_lost && listed.is_none()) {
         let detail = format!(
             "the host at {peer} was replaced by node {} at {}; stop it, or give it an unused number. To give it \
-             that node's place, stop that node, and run `quorate cluster add --peer {peer} --number {number}`",
-            id.0, info.peer
+             that node's place, stop that node, and run `quorate cluster add --peer {} --number {number}`",
+            id.0,
+            info.peer,
+            quorate_settings::shell_word(peer)
         );
         return Err(reject(RefusalKind::Invalid, detail));
     }

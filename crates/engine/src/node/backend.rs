@@ -19,12 +19,16 @@ use crate::replication::health::NotReady;
 use crate::requests::chain::ChainLink;
 use crate::requests::group::{Failure, Receipt, RequestGroup, Slot};
 use crate::session::{
-    self, Admission, Backend, Caller, DataSummary, NodeFacts, ReadMode, ReadTimes, ServerContext, StartWait,
+    self, Admission, Backend, Caller, DataSummary, NodeFacts, PeerReplies, ReadMode, ReadTimes,
+    ServerContext, StartWait,
 };
 
 /// For this long after its start, a node holds requests instead of replying `-LOADING`. That covers a restart with little
 /// data, even with an election or a peer whose host is down.
 const START_PAUSE_MAX: Duration = Duration::from_secs(3);
+/// See [`Backend::catch_up`]. It covers an election.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Node {
     fn has_leader(&self) -> bool {
@@ -119,6 +123,27 @@ impl Backend for Node {
         Ok(now)
     }
 
+    async fn catch_up(&self, mode: ReadMode, caller: Caller) -> bool {
+        let has_waited = match self.context().outage.unready_time() {
+            // A node with a full disk is not ready either, but it has a read index.
+            time if !time.is_zero() && !self.has_leader() => time,
+            _ => Duration::ZERO,
+        };
+        if has_waited >= CATCH_UP_TIMEOUT || self.admission().is_unsettled() {
+            return false;
+        }
+        let held_up = async {
+            while !self.inner.common.shared.is_held_up() {
+                tokio::time::sleep(BUSY_POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            confirmed = self.confirm_read(mode, caller) => confirmed.is_ok(),
+            _ = tokio::time::timeout(CATCH_UP_TIMEOUT - has_waited, held_up) => false,
+        }
+    }
+
     #[inline]
     fn read_directly(
         &self,
@@ -169,7 +194,7 @@ impl Backend for Node {
         }
     }
 
-    async fn query_other_nodes(&self, client: Option<u64>, request: Bytes) -> i64 {
+    async fn query_other_nodes(&self, client: Option<u64>, request: Bytes) -> PeerReplies {
         self.inner.clients.query_other_nodes(client, request).await
     }
 

@@ -81,7 +81,6 @@ fn script(state: &State, request: LockRequest<'_>) -> Option<Slot> {
         commands: vec![script],
         elements: 1,
         style,
-        caller: None,
     })))
 }
 

@@ -200,6 +200,14 @@ async fn listen_for_peers(config: &NodeConfig, tasks: &Tasks) -> Result<Transpor
         );
         return Err(Error::system("invalid setting", io::Error::new(io::ErrorKind::InvalidInput, problem)));
     }
+    if !options.authenticates_peers() && !net.tells_users_apart() {
+        let setting = if config.is_embedded { "secret" } else { "secret-file" };
+        let problem = format!(
+            "{setting}: this system does not show which local user connects to the peer port, so the nodes must \
+             authenticate each other; set {setting} or peer TLS"
+        );
+        return Err(Error::system("invalid setting", io::Error::new(io::ErrorKind::InvalidInput, problem)));
+    }
     let bound = tasks.spawn_detached(async move {
         let listeners = binding::for_peers(&net, &address).await?;
         Transport::serve(net, listeners, options).map_err(|source| Unbound { address, source })

@@ -36,7 +36,6 @@ fn transactions(restores: &[KeyRestore]) -> Vec<Slot> {
             commands: vec![Queued { db, command: restore, request, protocol: style.protocol }],
             elements: 1,
             style,
-            caller: None,
         }))
     };
     restores.iter().map(transaction).collect()

@@ -48,6 +48,9 @@ impl CatchUp {
         memory: &Arc<Memory>,
         supervisor: &Arc<Supervisor>,
     ) -> CatchUp {
+        if let Some(password) = &common.config.first_password {
+            common.context.passwords.remember(password.as_bytes());
+        }
         CatchUp {
             config: common.config.clone(),
             shared: common.shared.clone(),
@@ -105,7 +108,7 @@ impl CatchUp {
 
     async fn wait_for_level(&self) {
         let CatchUp { shared, peers, .. } = self;
-        while tokio::time::timeout(OLDER_MEMBER_INTERVAL, shared.wait_for_serving_level()).await.is_err() {
+        while tokio::time::timeout(OLDER_MEMBER_INTERVAL, shared.wait_for_level(level::MIN)).await.is_err() {
             let (me, members) = (peers.transport().identity().node, self.replication.raft().members());
             let others = members.nodes.keys().filter(|node| **node != me);
             let addresses = Vec::from_iter(others.filter_map(|node| peers.transport().address_of(*node)));

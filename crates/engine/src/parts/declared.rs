@@ -9,6 +9,7 @@ use quorate_commands::declared::Configuration;
 
 use super::{Common, Lifecycle, Replication, Tasks, Telemetry};
 use crate::apply::shared::SharedState;
+use crate::clients::context::ServerContext;
 use crate::membership::rules;
 use crate::metrics::Reports;
 use crate::replication::peers::Peers;
@@ -19,6 +20,7 @@ use crate::services::declared::{self, DeclaredFiles, Fingerprints, Reconciler};
 /// The cluster to which the declared files are applied.
 #[derive(Clone)]
 pub(crate) struct DeclaredTarget {
+    context: Arc<ServerContext>,
     shared: Arc<SharedState>,
     peers: Peers,
     batcher: Arc<Batcher>,
@@ -36,6 +38,7 @@ impl DeclaredTarget {
         telemetry: &Arc<Telemetry>,
     ) -> DeclaredTarget {
         DeclaredTarget {
+            context: common.context.clone(),
             shared: common.shared.clone(),
             peers: common.peers.clone(),
             batcher: batcher.clone(),
@@ -70,6 +73,10 @@ impl declared::Target for DeclaredTarget {
 
     fn voters(&self) -> BTreeSet<u64> {
         rules::voters(&self.replication.raft().members()).into_iter().map(|voter| voter.0).collect()
+    }
+
+    fn remember_password(&self, password: &str) {
+        self.context.passwords.remember(password.as_bytes());
     }
 
     async fn configuration(&self) -> Configuration {

@@ -81,7 +81,7 @@ impl Forwarder {
     }
 
     async fn connect(&self, stop: CancellationToken) {
-        stop.run_until_cancelled(self.shared.wait_for_serving_level()).await;
+        stop.run_until_cancelled(self.shared.wait_for_level(quorate_machine::level::MIN)).await;
         let mut leadership = self.raft.leadership();
         let mut retry = tokio::time::interval(POLL_INTERVAL);
         retry.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -223,7 +223,7 @@ mod tests {
 
     fn read(line: &str) -> Slot {
         let (command, request) = parse(line);
-        Slot::Read { db: DbIndex::ZERO, command, request, style: STYLE, caller: None }
+        Slot::Read { db: DbIndex::ZERO, command, request, style: STYLE }
     }
 
     fn names(reads: &[Slot]) -> Option<String> {
@@ -239,7 +239,6 @@ mod tests {
             commands: vec![Queued { db: DbIndex::ZERO, command, request, protocol: Protocol::Resp2 }],
             elements: 1,
             style: STYLE,
-            caller: None,
         };
         let reads =
             [read("GET a"), read("LOLWUT"), read("MGET b c"), Slot::Transaction(Box::new(transaction))];

@@ -34,6 +34,7 @@ mod submission;
 
 use std::collections::VecDeque;
 use std::mem;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -151,6 +152,8 @@ pub(crate) struct Batcher {
     limits: Limits,
     late: LateWrites,
     acks: DeliveryAcks,
+    /// The applied feature level, which decides how requests are encoded.
+    level: AtomicU32,
     inner: Mutex<Inner>,
     /// Wakes the forwarder: the link broke, or a batch was rejected or skipped.
     resend_needed: Notify,
@@ -191,6 +194,7 @@ impl Batcher {
             late: LateWrites { clients, rule: Rule::new(limits.hold, failover_max) },
             limits,
             acks: DeliveryAcks::new(origin),
+            level: AtomicU32::new(0),
             inner: Mutex::new(inner),
             resend_needed: Notify::new(),
             activated: Notify::new(),
@@ -205,6 +209,10 @@ impl Batcher {
 
     pub(crate) fn origin(&self) -> Origin {
         self.origin
+    }
+
+    pub(crate) fn set_level(&self, level: u32) {
+        self.level.store(level, Relaxed);
     }
 
     pub(crate) fn acks(&self) -> &DeliveryAcks {
@@ -253,7 +261,7 @@ impl Batcher {
         let (time, now) = (inner.link.as_ref().and_then(|link| link.time()), Instant::now());
         let bytes_in_flight = inner.bytes_in_flight();
         let open = &mut inner.in_flight[inner.sent];
-        let (mut data, has_command) = open.copy(self.origin, now, &self.late);
+        let (mut data, has_command) = open.copy(self.origin, self.level.load(Relaxed), now, &self.late);
         if let Some(time) = time.filter(|_| has_command) {
             let validity = self.late.rule.validity(inner.last_round.max(now - open.sealed), bytes_in_flight);
             batch::set_deadline(&mut data, Millis(time.0.saturating_add(validity.as_millis() as i64)));

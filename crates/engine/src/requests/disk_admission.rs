@@ -214,7 +214,7 @@ mod tests {
         let command = quorate_commands::all_commands().find(|command| command.full_name() == name);
         let style = Style { protocol: Protocol::Resp2, silent: false };
         let request = Request::from_args(line.split([' ', '|']).map(str::as_bytes).collect::<Vec<_>>());
-        Slot::Write { db: DbIndex::default(), command: command.expect(name), request, style, caller: None }
+        Slot::Write { db: DbIndex::default(), command: command.expect(name), request, style }
     }
 
     fn admission(spare_bytes: u64, futile_bytes: u64) -> DiskAdmission {

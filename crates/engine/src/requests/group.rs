@@ -9,13 +9,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::{Command, Ticket, Unblock, User};
+use quorate_commands::{Command, Ticket, Unblock};
 use quorate_keyspace::DbIndex;
 use quorate_resp::Request;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub use crate::clients::blocked::{BlockedClientHandle, Wake};
+use crate::clients::identity::Identity;
 use crate::clients::late_writes::rule::Arrival;
 use crate::clients::notifications::Action;
 use crate::clients::registry::ConnectedClient;
@@ -37,9 +38,6 @@ pub enum Slot {
         request: Request,
         /// How to write the reply.
         style: Style,
-        /// The calling user, if it is restricted and the command [checks permissions](Command::asks_user). A logged
-        /// request uses the user's definition at its position in the log.
-        caller: Option<Arc<User>>,
     },
     /// A write that may block. It is the last slot of its group, because later requests must wait for it.
     Wait {
@@ -73,8 +71,6 @@ pub enum Slot {
         request: Request,
         /// How to write the reply.
         style: Style,
-        /// The calling user, if it is restricted and the command [checks permissions](Command::asks_user).
-        caller: Option<Arc<User>>,
     },
     /// A transaction. It goes through the log if it writes.
     Transaction(Box<Transaction>),
@@ -87,20 +83,24 @@ pub enum Slot {
 }
 
 impl Slot {
-    /// Appends the slot's replicated part to a batch.
-    pub(crate) fn encode(&self, batch: &mut BatchBuilder) {
+    /// Appends the slot's replicated part to a batch for this feature level. `user` is a restricted user that the batch does
+    /// not name as its principal.
+    pub(crate) fn encode(&self, batch: &mut BatchBuilder, level: u32, user: Option<&[u8]>) {
         match self {
-            Slot::Write { db, command, request, caller, .. } => {
-                let hashed = command.with_hashed_passwords(request);
-                let args = hashed.as_ref().unwrap_or(request).args();
-                batch.push(*db, caller.as_ref().map(|user| &user.name()[..]), args);
+            Slot::Write { db, command, request, .. } => {
+                let hashed = command.with_hashed_passwords(request, level);
+                batch.push(
+                    *db,
+                    user.filter(|_| command.asks_user),
+                    hashed.as_ref().unwrap_or(request).args(),
+                );
             }
             Slot::Wait { db, request, handle, .. } => match handle.deadline {
                 None => batch.push(*db, None, request.args()),
                 Some(deadline) => batch.push_reblock(*db, deadline, request.args()),
             },
             Slot::Unblock { ticket, how, .. } => batch.push_unblock(*ticket, *how),
-            Slot::Transaction(transaction) if transaction.writes() => transaction.encode(batch),
+            Slot::Transaction(transaction) if transaction.writes() => transaction.encode(batch, level, user),
             Slot::Internal(request) => batch.push_internal(request.args()),
             Slot::Read { .. } | Slot::Transaction(_) | Slot::Act(_) | Slot::Ready(_) => {}
         }
@@ -209,16 +209,13 @@ pub struct Act(pub(crate) Action);
 pub struct RequestGroup {
     /// The submitting client, which is not replicated. `None` for the node's own requests.
     pub client: Option<Arc<ConnectedClient>>,
+    /// The login that has admitted the requests. `None` exempts them from ACLs.
+    pub identity: Option<Arc<Identity>>,
     /// The requests.
     pub slots: Vec<Slot>,
 }
 
 impl RequestGroup {
-    /// Creates a group of a client's requests.
-    pub fn of(client: Arc<ConnectedClient>, slots: Vec<Slot>) -> RequestGroup {
-        RequestGroup { client: Some(client), slots }
-    }
-
     /// Returns its arrival, if it is submitted `now`.
     pub(crate) fn arrival(&self, now: Instant) -> Arrival {
         self.client.as_ref().map_or(Arrival::at(now), |client| client.presence.arrival(now))
@@ -228,7 +225,7 @@ impl RequestGroup {
 /// Requests of the node itself.
 impl From<Vec<Slot>> for RequestGroup {
     fn from(slots: Vec<Slot>) -> RequestGroup {
-        RequestGroup { client: None, slots }
+        RequestGroup { client: None, identity: None, slots }
     }
 }
 

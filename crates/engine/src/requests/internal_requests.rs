@@ -119,7 +119,7 @@ pub(crate) async fn touch(keys: &[(DbIndex, Bytes)], batcher: &Batcher) {
     let requests = of_one_db.flat_map(|keys| keys.chunks(KEYS_PER_REQUEST_MAX)).map(|keys| {
         let names = keys.iter().map(|(_, key)| &key[..]);
         let request = Request::from_args(std::iter::once(&b"TOUCH"[..]).chain(names));
-        Slot::Write { db: keys[0].0, command, request, style: STYLE, caller: None }
+        Slot::Write { db: keys[0].0, command, request, style: STYLE }
     });
     // A failed report is dropped: later reads report the keys again.
     let _ = batcher.write(requests.collect::<Vec<_>>().into()).await;

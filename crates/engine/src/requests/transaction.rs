@@ -6,9 +6,7 @@
 //! Invariant: whether a watched key has changed depends only on the state at one position in the log, so every node
 //! decides alike.
 
-use std::sync::Arc;
-
-use quorate_commands::{Args, Command, Error, User};
+use quorate_commands::{Args, Command, Error};
 use quorate_keyspace::DbIndex;
 use quorate_resp::{Protocol, Reply, Request};
 
@@ -29,8 +27,6 @@ pub struct Transaction {
     pub elements: usize,
     /// How the reply is written.
     pub style: Style,
-    /// The calling user, if a command checks permissions.
-    pub caller: Option<Arc<User>>,
 }
 
 /// A command of a transaction.
@@ -52,11 +48,6 @@ impl Transaction {
         self.commands.iter().any(|queued| queued.command.is_write())
     }
 
-    /// Returns the calling user, if this command checks permissions.
-    pub(crate) fn user_of(&self, queued: &Queued) -> Option<&User> {
-        self.caller.as_deref().filter(|_| queued.command.asks_user)
-    }
-
     /// Whether it may change settings.
     pub(crate) fn changes_settings(&self) -> bool {
         self.commands.iter().any(|queued| queued.command.changes_settings())
@@ -73,13 +64,14 @@ impl Transaction {
         self.watched.iter().map(|watched| (watched.db, watched.version, watched.key.as_ref()))
     }
 
-    /// Appends its watched keys and writes to a batch.
-    pub(crate) fn encode(&self, batch: &mut BatchBuilder) {
+    /// Appends its watched keys and writes to a batch, like [`Slot::encode`](super::group::Slot::encode).
+    pub(crate) fn encode(&self, batch: &mut BatchBuilder, level: u32, user: Option<&[u8]>) {
         let writes = self.commands.iter().filter(|queued| queued.command.is_write());
-        let writes: Vec<_> =
-            writes.map(|queued| (queued, queued.command.with_hashed_passwords(&queued.request))).collect();
+        let writes: Vec<_> = writes
+            .map(|queued| (queued, queued.command.with_hashed_passwords(&queued.request, level)))
+            .collect();
         let writes = writes.iter().map(|(queued, hashed)| {
-            let user = self.user_of(queued).map(|user| &user.name()[..]);
+            let user = user.filter(|_| queued.command.asks_user);
             (queued.db, user, hashed.as_ref().unwrap_or(&queued.request).args())
         });
         batch.push_transaction(&self.watched, writes);

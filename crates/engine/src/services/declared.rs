@@ -122,6 +122,8 @@ pub(crate) trait Target: Send + Sync {
     /// Whether the node's state is recent enough to compare.
     fn is_caught_up(&self) -> bool;
     fn voters(&self) -> BTreeSet<u64>;
+    /// Lets `CONFIG GET` on this node show a declared password.
+    fn remember_password(&self, password: &str);
     /// Returns the applied users and settings.
     fn configuration(&self) -> impl Future<Output = Configuration> + Send;
     /// Collects the fingerprints of all members' files.
@@ -200,6 +202,7 @@ impl<T: Target> Reconciler<T> {
         }
         let files = self.files.clone();
         for declaration in files.all() {
+            declaration.password().inspect(|password| self.cluster.remember_password(password));
             let matches = self.check(&declaration).await;
             if matches {
                 self.pending.remove(&declaration.kind());
@@ -321,7 +324,6 @@ fn transaction(plan: &[Words]) -> Slot {
         commands: plan.iter().map(queued).collect(),
         elements: plan.len(),
         style: Style { protocol: Protocol::Resp2, silent: false },
-        caller: None,
     }))
 }
 

@@ -18,10 +18,14 @@ const DEFAULT_LOG_COUNT: i64 = 10;
 impl<B: Backend> Session<B> {
     /// Checks that the connection's user may run a request.
     pub(super) fn check_permission(&self, command: &'static Command, args: Args<'_>) -> Result<(), Error> {
-        let Err(denied) = self.login.user().check(command, args) else { return Ok(()) };
+        self.login.user().check(command, args).map_err(|denied| self.deny(denied, command, args))
+    }
+
+    /// Records a denial, and returns its error.
+    pub(super) fn deny(&self, denied: AclDenied, command: &'static Command, args: Args<'_>) -> Error {
         let context = if self.multi.is_open() { Context::Multi } else { Context::Toplevel };
         self.record_denial(context, self.login.user().name(), denied, command, args);
-        Err(Error::text(format!("NOPERM {}", denied.message(self.login.user(), command, args, false))))
+        Error::text(format!("NOPERM {}", denied.message(self.login.user(), command, args, false)))
     }
 
     /// Returns whether the connection's user may run a request, without recording a denial.

@@ -7,6 +7,7 @@ use quorate_commands::{Args, Command, Error, Flag, InMulti, Route};
 
 use super::Session;
 use super::backend::{Admission, Backend};
+use super::catch_up::Patience;
 use super::unavailable::{Rejection, runs_while_loading};
 use crate::clients::outage::Outage;
 
@@ -29,6 +30,7 @@ impl<B: Backend> Session<B> {
             return Err(unavailable(text));
         }
         if unauthenticated && !command.flags.has(Flag::NoAuth) && !self.login.awaits_startup() {
+            self.has_tried_to_catch_up()?;
             return Err(no_auth().into());
         }
         let fits = || match command.route_of(args.as_slice().iter().copied()) {
@@ -38,8 +40,14 @@ impl<B: Backend> Session<B> {
         if self.multi.is_open() && (command.flags.has(Flag::NoMulti) || !fits()) {
             return Err(Error::text(NOT_IN_MULTI).into());
         }
-        if self.login.is_restricted() {
-            self.check_permission(command, args)?;
+        if self.login.is_restricted()
+            && let Err(denied) = self.login.user().check(command, args)
+        {
+            self.may_deny(command, args)?;
+            return Err(self.deny(denied, command, args).into());
+        }
+        if self.needs_current_users(command, args) {
+            return Err(Rejection::Outdated(Patience::Brief));
         }
         self.check_subscribed_mode(command)?;
         let admission = self.backend.admission();

@@ -81,6 +81,10 @@ pub trait Backend: Send + Sync + 'static {
         reads: &[Slot],
     ) -> impl Future<Output = Result<Millis, Failure>> + Send;
 
+    /// Like [`Backend::confirm_read`], but gives up within a second, and at once on a node that has lacked a quorum for
+    /// longer or runs a long command. Returns whether the context's users and settings have caught up.
+    fn catch_up(&self, mode: ReadMode, caller: Caller) -> impl Future<Output = bool> + Send;
+
     /// Runs `read` on the state, if reads that were received by `arrival` need no wait at all. Returns its result, the number
     /// of reads that it has evaluated, or else 0. For a node that serves.
     fn read_directly(
@@ -180,9 +184,12 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the `CLIENT LIST` lines of the other reachable nodes, filtered by type unless `kind` is empty.
     fn clients_elsewhere(&self, kind: &[u8]) -> impl Future<Output = String> + Send;
 
-    /// Sends a client-related request to the node that has this client, or to all other nodes. Returns the sum of their
-    /// replies; a missing reply counts as 0.
-    fn query_other_nodes(&self, client: Option<u64>, request: Bytes) -> impl Future<Output = i64> + Send;
+    /// Sends a client-related request to the node that has this client, or to all other nodes.
+    fn query_other_nodes(
+        &self,
+        client: Option<u64>,
+        request: Bytes,
+    ) -> impl Future<Output = PeerReplies> + Send;
 
     /// Copies the other nodes' last reads of these keys, for their idle times. With `logs_keys` it then logs them, and with
     /// `logs_all` every node logs its last reads of all keys. It takes a bounded time.
@@ -242,6 +249,15 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the node's identity and statistics, for `INFO`, `ROLE` and similar commands.
     fn facts(&self) -> NodeFacts;
+}
+
+/// The result of [`Backend::query_other_nodes`].
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PeerReplies {
+    /// The sum of the replies.
+    pub(crate) sum: i64,
+    /// Whether a node has not replied.
+    pub(crate) is_partial: bool,
 }
 
 /// The cluster times of a [direct read](Backend::read_directly).

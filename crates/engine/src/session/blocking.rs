@@ -30,7 +30,7 @@ use crate::apply::reading::ReadContext;
 use crate::clients::blocked::Blocked;
 use crate::clients::outage::Outage;
 use crate::requests::batcher::STOPPING;
-use crate::requests::group::{BlockedClientHandle, Failure, RequestGroup, Slot, Style, Wake};
+use crate::requests::group::{BlockedClientHandle, Failure, Slot, Style, Wake};
 
 /// Longer timeouts are treated as infinite.
 pub(super) const BLOCK_TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -126,7 +126,7 @@ impl<B: Backend> Session<B> {
                 style,
                 handle: BlockedClientHandle { deadline, client, wake },
             };
-            let output = match self.backend.write(RequestGroup::of(self.client.handle(), vec![slot])).await {
+            let output = match self.backend.write(self.group(vec![slot])).await {
                 Ok(reply) if !reply.is_empty() => reply,
                 Ok(_) => {
                     has_waited = true;
@@ -154,6 +154,16 @@ impl<B: Backend> Session<B> {
             };
             if self.withholds_delivery(command) {
                 return Step::Close;
+            }
+            // Its element was popped at a later position than the one that has judged it. The guard puts that back.
+            if has_waited && self.client.blocking.is_served() {
+                match self.recheck_permission(command, &request) {
+                    // Its login has ended.
+                    _ if self.client.is_push_queue_closed() => return Step::Close,
+                    Some(_) if style.silent => break Bytes::new(),
+                    Some(denied) => break format!("-{denied}\r\n").into(),
+                    None => {}
+                }
             }
             match self.deliveries.claim(&self.backend, &self.client).await {
                 Ok(()) => break output,
@@ -227,7 +237,6 @@ impl<B: Backend> Session<B> {
         };
         client.end_blocking();
         match (wake, denied) {
-            // Only an error is replaced: an element popped before the unblock was applied was popped with permission.
             (Some(Wake::Reply { reply, is_marked }), Some(denied)) if error_text(&reply).is_some() => {
                 Some(Wake::Reply { reply: format!("-{denied}\r\n").into(), is_marked })
             }
@@ -336,7 +345,7 @@ impl<B: Backend> Session<B> {
         now: Millis,
         tracked: &[Bytes],
     ) -> ReadOutcome {
-        let Session { backend, client, output, seed, db, tunables, .. } = self;
+        let Session { backend, client, output, seed, db, tunables, login, .. } = self;
         let reply = &mut output.reply;
         let start = reply.len();
         let call = CallContext::new(backend.context(), Some(client.handle()));
@@ -348,8 +357,10 @@ impl<B: Backend> Session<B> {
                 call.context.notifications.tracking.remember(client.id, tracked, keys_max, limits);
             }
             reply.set_protocol(style.protocol);
-            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
-            reading.read_uncounted(*db, None, command, Args::new(&args), reply);
+            let identity = login.identity().map(Arc::as_ref);
+            let mut reading =
+                ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call, identity };
+            reading.read_uncounted(*db, command, Args::new(&args), reply);
         });
         let written = &reply.as_bytes()[start..];
         // A key of the wrong type is an error at first. Once the client is blocked, it counts as an empty stream.
@@ -367,7 +378,7 @@ impl<B: Backend> Session<B> {
     pub(super) async fn client_unblock(&mut self, args: Args<'_>) -> Result<Flow, Error> {
         let (id, how) = parse_unblock(args)?;
         let ended = if self.backend.context().clients.remote_node_of(id).is_some() {
-            Ok(self.backend.query_other_nodes(Some(id), remote_clients::encode(args.from(0))).await)
+            Ok(self.backend.query_other_nodes(Some(id), remote_clients::encode(args.from(0))).await.sum)
         } else {
             unblock(&*self.backend, id, how).await
         };

@@ -27,6 +27,11 @@ impl CachedTunables {
         }
         has_changed
     }
+
+    /// Makes the next [`CachedTunables::refresh`] report a change.
+    pub(super) fn invalidate(&mut self) {
+        self.version = self.version.wrapping_sub(1);
+    }
 }
 
 impl Deref for CachedTunables {

@@ -1,39 +1,25 @@
-//! `CLIENT` and its subcommands, as in Redis 7.4. `CLIENT REPLY` is in `connection`.
+//! `CLIENT` and its subcommands, as in Redis 7.4. `CLIENT REPLY` is in `connection`, and `CLIENT KILL` in `kill`.
 //!
 //! Names are validated, so that a client cannot break the format of `CLIENT LIST`.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use quorate_commands::{Args, Error};
 
+use super::Session;
 use super::backend::{Backend, ReadMode};
 use super::context::ServerContext;
 use super::hello::BAD_NAME;
 use super::pause::PauseScope;
 use super::registry::{Class, ConnectedClient, cluster_wide_id};
-use super::{Flow, Session, remote_clients, signed};
 
 /// The longest client or library name. Redis has no limit.
 const NAME_BYTES_MAX: usize = 4096;
 
-/// The filter of `CLIENT KILL`.
-#[derive(Default)]
-struct KillFilter<'a> {
-    id: Option<u64>,
-    addr: Option<&'a [u8]>,
-    laddr: Option<&'a [u8]>,
-    kind: Option<ClientType>,
-    user: Option<&'a [u8]>,
-    /// `MAXAGE`: younger connections are kept.
-    age_seconds_min: Option<u64>,
-    keep_self: bool,
-}
-
 /// Redis' client types. No client of Quorate has the type `master`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ClientType {
+pub(super) enum ClientType {
     Normal,
     Master,
     Replica,
@@ -140,41 +126,6 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// `CLIENT KILL`: applies to the whole cluster.
-    pub(super) async fn client_kill(&mut self, args: Args<'_>) -> Result<Flow, Error> {
-        let old_form = args.len() == 3;
-        let filter = kill_filter(args)?;
-        if let Some(user) = filter.user.filter(|user| self.tunables.users.get(user).is_none()) {
-            let user = String::from_utf8_lossy(user);
-            return Err(Error::text(format!("ERR No such user '{user}'")));
-        }
-        let is_here = filter.id.is_some_and(|id| self.backend.context().clients.remote_node_of(id).is_none());
-        let mut killed = if is_here {
-            0
-        } else {
-            self.backend.query_other_nodes(filter.id, remote_clients::encode(args.from(0))).await
-        };
-        let mut flow = Flow::Continue;
-        for client in filter.matching(self.backend.context()) {
-            let own = client.id == self.client.id;
-            if own && filter.keep_self {
-                continue;
-            }
-            killed += 1;
-            if own {
-                flow = Flow::Close;
-            } else {
-                client.kill();
-            }
-        }
-        match (old_form, killed) {
-            (true, 0) => return Err(Error::text("ERR No such client")),
-            (true, _) => self.output.reply.ok(),
-            (false, _) => self.output.reply.integer(killed),
-        }
-        Ok(flow)
-    }
-
     pub(super) fn client_pause(&mut self, args: Args<'_>) -> Result<(), Error> {
         let scope = match args.len() {
             3 => PauseScope::All,
@@ -188,14 +139,6 @@ impl<B: Backend> Session<B> {
         self.output.reply.ok();
         Ok(())
     }
-}
-
-/// Runs `CLIENT KILL` on behalf of another node. Returns the number of killed clients.
-pub(super) fn kill_for_peer(context: &ServerContext, args: Args<'_>) -> i64 {
-    let Ok(filter) = kill_filter(args) else { return 0 };
-    let killed = filter.matching(context);
-    killed.iter().for_each(|client| client.kill());
-    signed(killed.len())
 }
 
 impl ServerContext {
@@ -220,7 +163,7 @@ impl ServerContext {
 }
 
 impl ClientType {
-    fn matches(self, client: &ConnectedClient) -> bool {
+    pub(super) fn matches(self, client: &ConnectedClient) -> bool {
         self == match client.class() {
             Class::Normal => ClientType::Normal,
             Class::Replica => ClientType::Replica,
@@ -229,59 +172,7 @@ impl ClientType {
     }
 }
 
-impl KillFilter<'_> {
-    fn matching(&self, context: &ServerContext) -> Vec<Arc<ConnectedClient>> {
-        let mut clients = match self.id {
-            Some(id) => context.clients.get(id).into_iter().collect(),
-            None => context.clients.all(),
-        };
-        clients.retain(|client| self.matches(client));
-        clients
-    }
-
-    fn matches(&self, client: &ConnectedClient) -> bool {
-        self.addr.is_none_or(|addr| addr == client.origin.addr.as_bytes())
-            && self.laddr.is_none_or(|laddr| laddr == client.origin.laddr.as_bytes())
-            && self.user.is_none_or(|user| user == client.user().name())
-            && self.kind.is_none_or(|kind| kind.matches(client))
-            && self.age_seconds_min.is_none_or(|seconds| client.age_seconds() >= seconds)
-    }
-}
-
-fn kill_filter(args: Args<'_>) -> Result<KillFilter<'_>, Error> {
-    if args.len() == 3 {
-        // The old form, with only an address, may kill its own connection.
-        return Ok(KillFilter { addr: Some(args.at(2)), ..KillFilter::default() });
-    }
-    let mut filter = KillFilter { keep_self: true, ..KillFilter::default() };
-    for pair in args.from(2).chunks(2) {
-        let &[option, value] = pair else { return Err(Error::Syntax) };
-        match option.to_ascii_lowercase().as_slice() {
-            b"id" => {
-                let id = quorate_resp::parse_u64(value).filter(|&id| id > 0 && i64::try_from(id).is_ok());
-                filter.id = Some(id.ok_or_else(|| Error::text("ERR client-id should be greater than 0"))?);
-            }
-            b"maxage" => {
-                let seconds = quorate_resp::parse_i64(value)
-                    .ok_or_else(|| Error::text("ERR maxage is not an integer or out of range"))?;
-                if seconds <= 0 {
-                    return Err(Error::text("ERR maxage should be greater than 0"));
-                }
-                filter.age_seconds_min = Some(seconds.unsigned_abs());
-            }
-            b"type" => filter.kind = Some(client_kind(value)?),
-            b"addr" => filter.addr = Some(value),
-            b"laddr" => filter.laddr = Some(value),
-            b"user" => filter.user = Some(value),
-            b"skipme" if value.eq_ignore_ascii_case(b"yes") => filter.keep_self = true,
-            b"skipme" if value.eq_ignore_ascii_case(b"no") => filter.keep_self = false,
-            _ => return Err(Error::Syntax),
-        }
-    }
-    Ok(filter)
-}
-
-fn client_kind(name: &[u8]) -> Result<ClientType, Error> {
+pub(super) fn client_kind(name: &[u8]) -> Result<ClientType, Error> {
     match name.to_ascii_lowercase().as_slice() {
         b"normal" => Ok(ClientType::Normal),
         b"master" => Ok(ClientType::Master),

@@ -1,7 +1,7 @@
 //! Dispatch of session commands, and `PING`, `ECHO`, `AUTH`, `HELLO`, `SELECT` and `RESET`.
 //!
-//! A password that was set through any node is never rejected: before it rejects one, the node fetches the cluster's
-//! latest settings.
+//! A login [catches up](super::catch_up) with the cluster's users first. Before it fails, it waits as long as a read would,
+//! so that a password that was set through any node is never rejected.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -14,10 +14,11 @@ use quorate_resp::Protocol;
 
 use super::acl_log::Context;
 use super::backend::Backend;
+use super::catch_up::Patience;
 use super::diagnosis::MEMORY_DOCTOR;
 use super::hello::{self, NO_PASSWORD_SET, WRONG_PASSWORD};
 use super::unavailable::Failed;
-use super::{Flow, Session, signed};
+use super::{Flow, Identity, Session, signed};
 
 impl<B: Backend> Session<B> {
     /// Runs a command that depends only on the connection, and so need not wait for pending requests.
@@ -79,12 +80,15 @@ impl<B: Backend> Session<B> {
                 let flow = self.subscriptions.unsubscribe_silently(&*self.backend, &self.client).await;
                 self.finish_pushes();
                 self.reset();
+                if !self.must_authenticate() && self.login.is_pending() {
+                    self.catch_up(Patience::Brief).await;
+                }
                 return Ok(flow);
             }
             Kind::Subscribe(what) => self.change_subscriptions(what, true, args)?,
             Kind::Unsubscribe(what) => self.change_subscriptions(what, false, args)?,
             Kind::Migrate => return self.migrate(args).await,
-            Kind::ClientKill => return Ok(self.client_kill(args).await?),
+            Kind::ClientKill => return self.client_kill(args).await,
             Kind::ClientUnblock => return Ok(self.client_unblock(args).await?),
             Kind::Shutdown => return Ok(self.shut_down(args).await?),
             Kind::Auth => self.auth(args).await?,
@@ -105,7 +109,7 @@ impl<B: Backend> Session<B> {
             Kind::Monitor => self.monitor().await,
             Kind::Replconf => self.handshake.replconf(args, &self.client, &mut self.output.reply)?,
             Kind::Psync => self.psync(args).await?,
-            Kind::Sync => self.sync().await?,
+            Kind::Sync => self.sync(args).await?,
             Kind::AclCat => self.acl_cat(args)?,
             Kind::AclGenpass => self.acl_genpass(args)?,
             Kind::AclLog => self.acl_log(args)?,
@@ -172,7 +176,7 @@ impl<B: Backend> Session<B> {
     /// Before `SELECT` rejects a number, waits for a higher `databases` that another node may have acknowledged.
     pub(super) async fn wait_for_database(&mut self, args: Args<'_>) {
         if args.integer(1).is_ok_and(|number| self.is_above_databases(number)) && !self.multi.is_running() {
-            Box::pin(self.sync_settings()).await;
+            Box::pin(self.catch_up(Patience::Full)).await;
         }
     }
 
@@ -187,8 +191,9 @@ impl<B: Backend> Session<B> {
             3 => (args.at(1), args.at(2)),
             _ => return Err(Error::Syntax),
         };
+        self.catch_up(Patience::Brief).await;
         if args.len() == 2 && !self.tunables.has_password {
-            self.sync_settings().await;
+            self.catch_up(Patience::Full).await;
             if !self.tunables.has_password {
                 return Err(Error::text(NO_PASSWORD_SET));
             }
@@ -199,14 +204,13 @@ impl<B: Backend> Session<B> {
     }
 
     async fn authenticate(&mut self, name: &[u8], password: &[u8], args: Args<'_>) -> Result<(), Error> {
-        // This node may have applied newer users than the session's copy.
-        self.reload_settings();
-        let mut user = self.tunables.users.authenticate(name, password).cloned();
-        if user.is_none() {
-            self.sync_settings().await;
-            user = self.tunables.users.authenticate(name, password).cloned();
+        let are_current = self.catch_up(Patience::Brief).await;
+        let mut identity = Identity::authenticate(&self.tunables.users, name, password, are_current);
+        if identity.is_none() && !are_current {
+            let are_current = self.catch_up(Patience::Full).await;
+            identity = Identity::authenticate(&self.tunables.users, name, password, are_current);
         }
-        let Some(user) = user else {
+        let Some(identity) = identity else {
             let denied = AclDenied { reason: DenialReason::Auth, arg_index: 0 };
             if let Some(command) = quorate_commands::lookup(args.at(0)) {
                 self.record_denial(Context::Toplevel, &Bytes::copy_from_slice(name), denied, command, args);
@@ -215,15 +219,13 @@ impl<B: Backend> Session<B> {
             incidents.record(crate::metrics::IncidentKind::LoginFailed, "", &self.client.source());
             return Err(Error::text(WRONG_PASSWORD));
         };
-        self.login.authenticate(&self.client, user);
-        Ok(())
-    }
-
-    /// Catches up with settings changed through other nodes. Without a quorum, keeps the current ones.
-    async fn sync_settings(&mut self) {
-        if self.backend.confirm_read(self.read_mode, self.caller()).await.is_ok() {
-            self.reload_settings();
+        if name == DEFAULT_USER && !identity.user.needs_no_password() {
+            self.backend.context().passwords.remember(password);
         }
+        self.login.authenticate(&self.client, identity);
+        // A change that was applied meanwhile has not seen this login.
+        self.refresh();
+        Ok(())
     }
 
     async fn hello(&mut self, args: Args<'_>) -> Result<(), Error> {

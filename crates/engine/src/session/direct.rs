@@ -122,6 +122,7 @@ impl<B: Backend> Session<B> {
             deliveries: _,
             idle_queries: _,
             read_mode: _,
+            catch_up: _,
             tunables,
             seed: _,
             meter: _,
@@ -130,7 +131,7 @@ impl<B: Backend> Session<B> {
         pending.is_empty()
             && submitted.is_empty()
             && output.buffered().is_some_and(<[u8]>::is_empty)
-            && !(login.awaits_startup() || login.is_protected() || login.must_authenticate(tunables))
+            && !(login.is_pending() || login.is_protected() || login.must_authenticate(tunables))
             && !(multi.is_open() || output.is_silent() || tracking.is_on() || subscriptions.listens())
             && !(client.has_pushes() || client.is_revoked() || context.clients.is_closing())
             && context.notifications.monitors.is_empty()
@@ -188,7 +189,8 @@ impl<B: Backend> Session<B> {
         let spent_before = slice.spent;
         let done = backend.read_directly(*read_mode, slice.arrival, |state, ReadTimes { shown, due_by }| {
             let calls = CallContext::direct(context, client.handle(), started.into_std());
-            let mut reading = ReadContext { state, now: state.clock, shown, seed, calls: &calls };
+            let identity = login.identity().map(|identity| &**identity);
+            let mut reading = ReadContext { state, now: state.clock, shown, seed, calls: &calls, identity };
             let mut done = 0;
             while let Some((command, args)) = next.filter(|next| is_read(next)).zip(requests.current()) {
                 if slice.is_over
@@ -199,13 +201,7 @@ impl<B: Backend> Session<B> {
                 let index = meter.start(command, client, &context.stats);
                 context.key_sampler.observe(client, *db, command, args.iter().copied());
                 let start = reply.len();
-                reading.read_uncounted(
-                    *db,
-                    login.caller(command).as_deref(),
-                    command,
-                    Args::new(args),
-                    reply,
-                );
+                reading.read_uncounted(*db, command, Args::new(args), reply);
                 let took = slice.end_call(backend.now(), reply.len());
                 calls.record_timed_call(index, args, took, &reply.as_bytes()[start..]);
                 done += 1;

@@ -27,6 +27,7 @@ use super::admit::is_exec;
 use super::backend::Backend;
 use super::blocking::may_block;
 use super::call_meter::timing_waits;
+use super::catch_up::{CatchUp, Patience};
 use super::stats::StatsIndex;
 use super::unavailable::{Failed, Rejection};
 use super::{Flow, Session};
@@ -56,6 +57,15 @@ pub(super) enum Step {
     Retry(Request),
     /// The connection is to be closed.
     Close,
+}
+
+/// The outcome of a request's admission.
+enum Resolved {
+    Command(&'static Command),
+    NeedsCurrentUsers(Patience),
+    /// Earlier writes may free the memory that it needs, its rejection may close the connection, or an outage has a backoff.
+    MustWait,
+    Rejected(Step),
 }
 
 impl From<Flow> for Step {
@@ -90,6 +100,7 @@ impl<B: Backend> Session<B> {
         has_input: Option<&AtomicBool>,
     ) -> Flow {
         self.client.set_executing(true);
+        self.catch_up = CatchUp::NotTried;
         self.refresh();
         self.meter.record_arrival(arrival);
         self.output.renew_allowance(&self.client);
@@ -188,8 +199,14 @@ impl<B: Backend> Session<B> {
         }
         let command = loop {
             match self.resolve_command(&request, *may_wait) {
-                Ok(Some(command)) => break command,
-                Ok(None) => match Box::pin(self.flush()).await {
+                Resolved::Command(command) => break command,
+                Resolved::NeedsCurrentUsers(patience) => {
+                    Box::pin(self.catch_up(patience)).await;
+                    if self.client.is_revoked() {
+                        return Step::Close;
+                    }
+                }
+                Resolved::MustWait => match Box::pin(self.flush()).await {
                     Flow::Continue => {
                         Box::pin(self.back_off()).await;
                         *may_wait = false;
@@ -197,7 +214,7 @@ impl<B: Backend> Session<B> {
                     Flow::More => return Step::Retry(request),
                     Flow::Close => return Step::Close,
                 },
-                Err(step) => return step,
+                Resolved::Rejected(step) => return step,
             }
         };
         let stats = self.meter.start(command, &self.client, &self.backend.context().stats);
@@ -236,6 +253,11 @@ impl<B: Backend> Session<B> {
             self.client.end_blocking();
         }
         self.backend.context().key_sampler.observe(&self.client, self.db, command, request.args());
+        if command.changes_settings() {
+            command
+                .password_arguments(&request)
+                .for_each(|text| self.backend.context().passwords.remember(text));
+        }
         let silent = self.output.take_silent();
         if queued {
             self.queue(command, &request, silent);
@@ -271,14 +293,12 @@ impl<B: Backend> Session<B> {
             }
             Route::Read(_) => {
                 self.push_tracking_slots(std::iter::once((command, &request)));
-                let caller = self.login.caller(command);
-                self.pending.push(Slot::Read { db: self.db, command, request, style, caller });
+                self.pending.push(Slot::Read { db: self.db, command, request, style });
                 Step::Taken
             }
             Route::Write(_) => {
                 self.push_tracking_slots(std::iter::once((command, &request)));
-                let caller = self.login.caller(command);
-                self.pending.push(Slot::Write { db: self.db, command, request, style, caller });
+                self.pending.push(Slot::Write { db: self.db, command, request, style });
                 Step::Taken
             }
             Route::Session(kind) => {
@@ -324,23 +344,19 @@ impl<B: Backend> Session<B> {
         command.may_write() && !(command.runs_script && declares_none())
     }
 
-    /// Returns the request's command, or rejects the request. `None` if it must wait first: earlier
-    /// writes may free the memory that it needs, its rejection may close the connection, or an outage has a backoff.
-    fn resolve_command(
-        &mut self,
-        request: &Request,
-        may_wait: bool,
-    ) -> Result<Option<&'static Command>, Step> {
+    /// Admits or rejects a request, unless it must wait first.
+    fn resolve_command(&mut self, request: &Request, may_wait: bool) -> Resolved {
         let args: ArgList<'_> = request.args().collect();
         match self.admit(Args::new(&args)) {
-            Ok(command) => Ok(Some(command)),
+            Ok(command) => Resolved::Command(command),
+            Err(Rejection::Outdated(patience)) => Resolved::NeedsCurrentUsers(patience),
             Err(Rejection::Error(Error::OutOfMemory)) if may_wait && self.has_outstanding_writes() => {
-                Ok(None)
+                Resolved::MustWait
             }
             Err(Rejection::Unavailable(..)) if self.has_outstanding() || may_wait && self.has_backoff() => {
-                Ok(None)
+                Resolved::MustWait
             }
-            Err(rejection) => Err(self.reply_to_rejection(Args::new(&args), rejection)),
+            Err(rejection) => Resolved::Rejected(self.reply_to_rejection(Args::new(&args), rejection)),
         }
     }
 

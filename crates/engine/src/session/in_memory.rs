@@ -22,7 +22,7 @@ use quorate_keyspace::{DbIndex, Millis, Seed};
 use quorate_raft::{Committed, LogId, NodeId, Payload, StateMachine};
 use tokio::time::Instant;
 
-use super::backend::{Admission, Backend, NodeFacts, ReadMode, ReadTimes, StartWait};
+use super::backend::{Admission, Backend, NodeFacts, PeerReplies, ReadMode, ReadTimes, StartWait};
 use super::context::ServerContext;
 use crate::apply::applier::Applier;
 use crate::apply::shared::SharedState;
@@ -117,9 +117,12 @@ impl InMemoryBackend {
         {
             let mut replicated = shared.write();
             replicated.state = State::new(Seed([7; 16]));
+            replicated.state.upgrade_users();
             (replicated.seeded, replicated.level) = (true, LEVEL);
+            context.refresh(&replicated.state);
         }
         let batcher = Batcher::standalone(ORIGIN, Arc::clone(&context.clients));
+        batcher.set_level(LEVEL);
         let (link, sent) = mpsc::channel();
         batcher.connect(Some(Box::new(link)));
         let machine = Applier::standalone(Arc::clone(&shared), Arc::clone(&batcher), Arc::clone(&context));
@@ -331,6 +334,11 @@ impl Backend for InMemoryBackend {
         self.confirm_read(mode, caller).await
     }
 
+    /// A single node is always current.
+    async fn catch_up(&self, _mode: ReadMode, _caller: Caller) -> bool {
+        !self.admission().is_unsettled() && !self.is_out()
+    }
+
     /// Every read takes the general path, so that it counts in [`InMemoryBackend::rounds`] and can be made to fail.
     fn read_directly(
         &self,
@@ -429,8 +437,8 @@ impl Backend for InMemoryBackend {
         String::new()
     }
 
-    async fn query_other_nodes(&self, _client: Option<u64>, _request: Bytes) -> i64 {
-        0
+    async fn query_other_nodes(&self, _client: Option<u64>, _request: Bytes) -> PeerReplies {
+        PeerReplies::default()
     }
 
     async fn collect_reads(&self, _keys: Vec<(DbIndex, Bytes)>, _logs_keys: bool, _logs_all: bool) {}

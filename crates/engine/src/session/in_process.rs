@@ -7,12 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use quorate_commands::User;
 use quorate_keyspace::DbIndex;
 use quorate_resp::Protocol;
 
 use super::login::Trust;
-use super::{Backend, ClientOrigin, Names, ReadMode, Session};
+use super::{Backend, ClientOrigin, Identity, Names, ReadMode, Session};
 use crate::requests::group::Watched;
 
 /// What all sessions of one in-process client have in common.
@@ -27,13 +26,14 @@ pub struct Profile {
     no_touch: bool,
 }
 
-/// A user, whatever its current permissions are.
+/// A login, whatever its current permissions are.
 #[derive(Debug, Clone)]
-struct Account(Arc<User>);
+struct Account(Arc<Identity>);
 
 impl PartialEq for Account {
     fn eq(&self, other: &Account) -> bool {
-        (self.0.name(), self.0.born()) == (other.0.name(), other.0.born())
+        let (own, other) = (&self.0, &other.0);
+        own.user.name() == other.user.name() && own.is_of(&other.user) && own.credential == other.credential
     }
 }
 
@@ -71,9 +71,9 @@ impl<B: Backend> Session<B> {
         session.set_db(db);
         session.set_read_mode(read_mode);
         session.set_protocol(Protocol::Resp3);
-        if let Some(Account(user)) = user {
-            session.login.authenticate(&session.client, user);
-            session.login.refresh_user(&session.client, &session.tunables.users);
+        if let Some(Account(identity)) = user {
+            session.login.authenticate(&session.client, Identity::clone(&identity));
+            session.refresh_user();
         }
         session.client.set_names(|own| *own = names);
         session.client.no_evict.store(no_evict, Relaxed);
@@ -86,7 +86,7 @@ impl<B: Backend> Session<B> {
     pub fn profile(&self) -> Profile {
         Profile {
             db: self.db,
-            user: self.login.revocable_user().map(Account),
+            user: self.login.identity().cloned().map(Account),
             read_mode: self.read_mode,
             names: self.client.names(),
             no_evict: self.client.no_evict.load(Relaxed),

@@ -1,12 +1,18 @@
 //! A connection's login: its user, and whether it may send commands.
 //!
-//! Invariant: the registry shows the same user as the login, and `is_restricted` describes that user.
+//! A login is *pending* until the node has caught up with the cluster after it. Until then, every change of the users judges
+//! its credential again. The login of a new connection, as the default user without a password, is no different.
+//!
+//! Invariants:
+//! - The registry shows the same identity as the login, and `is_restricted` describes its user.
+//! - The identity's version is no newer than the users that have admitted any pending request.
 
 use std::sync::Arc;
 
-use quorate_commands::{Command, User, Users};
+use quorate_commands::{Credential, User, Users};
 
 use super::{ConnectedClient, Tunables};
+use crate::clients::identity::Identity;
 
 /// Why a connection is exempt from ACLs until it logs in as a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,9 +25,9 @@ pub(super) enum Trust {
 
 #[derive(Debug)]
 pub(super) struct Login {
-    user: Arc<User>,
+    identity: Arc<Identity>,
     is_restricted: bool,
-    is_authenticated: bool,
+    is_pending: bool,
     /// Whether it is exempt from ACLs.
     is_trusted: bool,
     is_direct_caller: bool,
@@ -32,12 +38,12 @@ pub(super) struct Login {
 impl Login {
     /// The login of a new connection, as the default user.
     pub(super) fn new(client: &ConnectedClient, tunables: &Tunables, awaits_startup: bool) -> Login {
-        let user = tunables.users.default_user();
-        client.set_user(Arc::clone(user));
+        let identity = Arc::new(Identity::anonymous(&tunables.users));
+        client.set_identity(Some(Arc::clone(&identity)));
         Login {
-            user: Arc::clone(user),
-            is_restricted: !user.is_unrestricted(),
-            is_authenticated: tunables.default_is_open && !awaits_startup,
+            is_restricted: !identity.user.is_unrestricted(),
+            identity,
+            is_pending: true,
             is_trusted: false,
             is_direct_caller: false,
             awaits_startup,
@@ -46,7 +52,18 @@ impl Login {
     }
 
     pub(super) fn user(&self) -> &User {
-        &self.user
+        &self.identity.user
+    }
+
+    /// Returns what its requests carry, unless it is exempt from ACLs.
+    #[inline]
+    pub(super) fn identity(&self) -> Option<&Arc<Identity>> {
+        (!self.is_trusted).then_some(&self.identity)
+    }
+
+    #[inline]
+    pub(super) fn is_pending(&self) -> bool {
+        self.is_pending
     }
 
     /// Whether the user lacks any permission.
@@ -74,78 +91,79 @@ impl Login {
 
     #[inline]
     pub(super) fn must_authenticate(&self, tunables: &Tunables) -> bool {
-        !self.is_authenticated && !tunables.default_is_open
+        matches!(self.identity.credential, Credential::Anonymous) && !tunables.default_is_open
     }
 
-    /// Returns the user, if changes of the users apply to this connection.
-    pub(super) fn revocable_user(&self) -> Option<Arc<User>> {
-        (!self.is_trusted).then(|| Arc::clone(&self.user))
-    }
-
-    /// Returns the user, if it is restricted.
-    pub(super) fn restricted_user(&self) -> Option<Arc<User>> {
-        self.is_restricted.then(|| Arc::clone(&self.user))
-    }
-
-    /// Returns the user, if the command needs it and the user is restricted.
-    #[inline]
-    pub(super) fn caller(&self, command: &Command) -> Option<Arc<User>> {
-        if command.asks_user { self.restricted_user() } else { None }
-    }
-
-    pub(super) fn authenticate(&mut self, client: &ConnectedClient, user: Arc<User>) {
-        self.is_authenticated = true;
-        self.is_trusted = false;
+    pub(super) fn authenticate(&mut self, client: &ConnectedClient, identity: Identity) {
+        (self.is_trusted, self.is_pending) = (false, identity.credential != Credential::Confirmed);
         client.note_login();
-        self.set_user(client, user);
+        self.set_identity(client, identity);
     }
 
     pub(super) fn trust(&mut self, client: &ConnectedClient, trust: Trust) {
         self.awaits_startup = false;
-        self.authenticate(client, Arc::clone(Users::default().default_user()));
+        let default = Identity::anonymous(&Users::default());
+        self.authenticate(client, Identity { credential: Credential::Confirmed, ..default });
         (self.is_trusted, self.is_direct_caller) = (true, trust == Trust::Caller);
+        client.set_identity(None);
         client.set_direct_caller(self.is_direct_caller());
+    }
+
+    /// Decides a pending login, by users that have caught up since.
+    pub(super) fn confirm(&mut self, client: &ConnectedClient, users: &Users) {
+        if std::mem::take(&mut self.is_pending) && self.identity.user_in(users).is_ok() {
+            self.set_identity(
+                client,
+                Identity { credential: Credential::Confirmed, ..(*self.identity).clone() },
+            );
+        }
+    }
+
+    /// Keeps the login through the `CLIENT KILL USER` that has resulted in this version of the users.
+    pub(super) fn outlast(&mut self, client: &ConnectedClient, version: u64) {
+        if !self.is_trusted {
+            self.set_identity(client, Identity { version, ..(*self.identity).clone() });
+        }
     }
 
     pub(super) fn defer_protected_mode(&mut self, tunables: &Tunables) {
         self.is_protected = self.awaits_startup || tunables.rejects_remote_clients();
     }
 
-    /// Decides the login of a client that [awaits the startup](Login::awaits_startup).
+    /// Ends the wait of a client that [awaits the startup](Login::awaits_startup).
     pub(super) fn finish_startup(&mut self, tunables: &Tunables) {
         self.awaits_startup = false;
-        self.is_authenticated = tunables.default_is_open;
         self.is_protected &= tunables.rejects_remote_clients();
     }
 
     /// Returns to the default user, for `RESET`.
     pub(super) fn reset(&mut self, client: &ConnectedClient, tunables: &Tunables) {
-        self.is_authenticated = self.is_trusted || tunables.default_is_open && !self.awaits_startup;
         if !self.is_trusted {
-            self.set_user(client, Arc::clone(tunables.users.default_user()));
+            self.is_pending = true;
+            self.set_identity(client, Identity::anonymous(&tunables.users));
         }
     }
 
-    /// Reloads the user after a change of the users. Closes the connection if the user was deleted. An in-process
-    /// caller has none to close, and loses all permissions instead.
-    pub(super) fn refresh_user(&mut self, client: &ConnectedClient, users: &Users) {
-        if self.is_trusted {
-            return;
-        }
-        match users.get(self.user.name()) {
-            Some(user) if user.born() == self.user.born() => {
-                if !Arc::ptr_eq(user, &self.user) {
-                    self.set_user(client, Arc::clone(user));
-                }
-            }
-            _ if self.is_direct_caller => self.set_user(client, Arc::new(User::gone(self.user.name()))),
-            _ => client.revoke(),
+    /// Reloads the user after a change of the users, or closes the connection. While `has_pending_requests`, the identity
+    /// keeps the version that has admitted them.
+    pub(super) fn refresh_user(
+        &mut self,
+        client: &ConnectedClient,
+        users: &Users,
+        has_pending_requests: bool,
+    ) {
+        let Some(old) = self.identity() else { return };
+        let Some(user) = client.current_user(old, users) else { return client.end_login() };
+        let is_deleted = !users.get(user.name()).is_some_and(|known| Arc::ptr_eq(known, &user));
+        let version = if has_pending_requests || is_deleted { old.version } else { users.version() };
+        if version != old.version || !Arc::ptr_eq(&user, &old.user) {
+            self.set_identity(client, Identity { user, version, credential: old.credential });
         }
     }
 
-    fn set_user(&mut self, client: &ConnectedClient, user: Arc<User>) {
-        self.is_restricted = !user.is_unrestricted();
-        client.set_user(Arc::clone(&user));
-        self.user = user;
+    fn set_identity(&mut self, client: &ConnectedClient, identity: Identity) {
+        self.is_restricted = !identity.user.is_unrestricted();
+        self.identity = Arc::new(identity);
+        client.set_identity(Some(Arc::clone(&self.identity)));
     }
 }

@@ -182,7 +182,7 @@ impl<B: Backend> Session<B> {
             self.client.end_blocking();
         }
         loop {
-            let now = backend.confirm_read(ReadMode::Index, self.caller()).await?;
+            let now = self.confirm_command(ReadMode::Index, args).await?;
             let (sent, requests) = self.next_round(&mut migration, now);
             if sent.is_empty() {
                 break;
@@ -263,7 +263,6 @@ impl<B: Backend> Session<B> {
                 commands: vec![Queued { db, command: del, request, protocol }],
                 elements: 1,
                 style: Style { protocol, silent },
-                caller: None,
             }))
         });
         // The group has no client, so the statistics count only the `MIGRATE`.

@@ -28,6 +28,7 @@ mod backend;
 mod blocking;
 mod cached_tunables;
 mod call_meter;
+mod catch_up;
 mod client;
 mod cluster;
 mod connection;
@@ -43,6 +44,7 @@ mod idle_times;
 mod in_memory;
 mod in_process;
 mod info;
+mod kill;
 mod log_level;
 mod login;
 mod migrate;
@@ -78,9 +80,12 @@ use bytes::Bytes;
 use quorate_keyspace::DbIndex;
 use quorate_resp::{Limits, Protocol};
 
-pub use self::backend::{Admission, Backend, Caller, MemberFacts, NodeFacts, ReadMode, ReadTimes, StartWait};
+pub use self::backend::{
+    Admission, Backend, Caller, MemberFacts, NodeFacts, PeerReplies, ReadMode, ReadTimes, StartWait,
+};
 use self::cached_tunables::CachedTunables;
 use self::call_meter::CallMeter;
+use self::catch_up::CatchUp;
 use self::deliveries::Deliveries;
 pub use self::direct::DirectProgress;
 pub use self::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, OUTPUT_BYTES_PAUSE};
@@ -102,6 +107,7 @@ pub use crate::apply::summary::DataSummary;
 pub use crate::clients::blocked::Reader;
 pub use crate::clients::context::{ServerContext, Tunables};
 pub use crate::clients::host_hooks::{Answers, ClusterEmulation, Log, Lost, Target, Targets};
+pub use crate::clients::identity::Identity;
 pub use crate::clients::latency::LatencyMonitor;
 pub use crate::clients::memory::{BufferUsage, COUNTED_CHUNK_BYTES_MIN, ClientAccount};
 pub use crate::clients::pause::{Pause, PauseScope};
@@ -111,7 +117,7 @@ pub use crate::clients::slowlog::{SlowEntry, Slowlog};
 pub use crate::clients::stats::{CommandStats, HISTOGRAM_BUCKETS, Rate, Stats, StatsIndex};
 use crate::clients::{acl_log, call_stats, context, latency, pause, registry, stats};
 use crate::host::process;
-use crate::requests::group::Style;
+use crate::requests::group::{RequestGroup, Slot, Style};
 
 /// The version of Redis whose behaviour clients may rely on in every cluster. A cluster whose nodes all support a later
 /// version reports that one.
@@ -153,6 +159,7 @@ pub struct Session<B: Backend> {
     client: Registration,
     db: DbIndex,
     login: Login,
+    catch_up: CatchUp,
     multi: Multi,
     /// Declared after `client`, which must be dropped first so that a closed client is not registered again.
     subscriptions: Subscriptions,
@@ -187,6 +194,7 @@ impl<B: Backend> Session<B> {
             client,
             db: DbIndex::default(),
             login,
+            catch_up: CatchUp::NotTried,
             multi: Multi::default(),
             subscriptions: Subscriptions::default(),
             tracking: Tracking::default(),
@@ -279,10 +287,19 @@ impl<B: Backend> Session<B> {
     pub fn refresh(&mut self) {
         let has_caught_up = self.login.awaits_startup() && !self.backend.admission().is_unsettled();
         if self.tunables.refresh(self.backend.context()) {
-            self.login.refresh_user(&self.client, &self.tunables.users);
+            self.refresh_user();
         }
         if has_caught_up {
             self.login.finish_startup(&self.tunables);
+        }
+    }
+
+    #[cold]
+    fn refresh_user(&mut self) {
+        let has_pending_requests = !self.pending.is_empty();
+        self.login.refresh_user(&self.client, &self.tunables.users, has_pending_requests);
+        if has_pending_requests {
+            self.tunables.invalidate();
         }
     }
 
@@ -325,6 +342,11 @@ impl<B: Backend> Session<B> {
             + self.pending.capacity_bytes()
             + self.submitted.capacity_bytes()
             + waiting
+    }
+
+    /// Makes a group of this connection's requests.
+    fn group(&self, slots: Vec<Slot>) -> RequestGroup {
+        RequestGroup { client: Some(self.client.handle()), identity: self.login.identity().cloned(), slots }
     }
 
     fn style(&self, silent: bool) -> Style {

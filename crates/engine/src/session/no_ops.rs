@@ -12,10 +12,11 @@ use quorate_mutations::Mutation;
 use quorate_resp::Request;
 
 use super::Session;
-use super::backend::{Backend, ReadMode};
+use super::backend::Backend;
 use super::call_stats::CallContext;
 use super::execute::ArgList;
 use super::expiry_check::reads_due_key;
+use crate::apply::reading::authorize;
 use crate::requests::group::{Failure, Slot, count_classes};
 
 /// A longer pipeline goes through the log, where its requests share one entry.
@@ -130,7 +131,7 @@ impl<B: Backend> Session<B> {
         let started = Instant::now();
         self.pending.begin_wait(self.client.presence.arrival(tokio::time::Instant::now()));
         // A write is linearizable in every read mode.
-        let mode = if self.read_mode == ReadMode::Lease { ReadMode::Lease } else { ReadMode::Index };
+        let mode = self.linearizable_mode();
         let now = match Mutation::NoOpUnconfirmed.is_on() {
             true => Millis(0),
             false => self.backend.confirm_reads(mode, self.caller(), self.pending.slots()).await?,
@@ -148,7 +149,7 @@ impl<B: Backend> Session<B> {
 
     /// Returns how many pending requests from `first` on change nothing. Given the time of a confirmation, also replies.
     fn run_no_ops(&mut self, first: usize, confirmed: Option<Millis>) -> usize {
-        let Session { backend, pending, output, seed, client, .. } = self;
+        let Session { backend, pending, output, seed, client, login, .. } = self;
         let reply = &mut output.reply;
         let (context, shown, due_by) = (backend.context(), backend.time(), backend.due_by());
         // A script that is abandoned would show its commands twice.
@@ -157,11 +158,14 @@ impl<B: Backend> Session<B> {
             let call = confirmed.map(|_| CallContext::new(context, Some(client.handle())));
             let now = confirmed.map_or(state.clock, |now| now.max(state.clock));
             let is_no_op = |slot: &&Slot| {
-                let Slot::Write { db, command, request, style, caller } = slot else { return false };
-                let user = caller.as_ref().map(|user| state.users.get(&user.name()[..]));
+                let Slot::Write { db, command, request, style } = slot else { return false };
+                let (args, start): (ArgList<'_>, _) = (request.args().collect(), reply.len());
+                let identity = login.identity().map(|identity| &**identity);
+                // A denial comes from the log.
+                let Ok(user) = authorize(state, identity, command, Args::new(&args)) else { return false };
                 // The log would bring a timestamp that expires the key.
                 let is_due = due_by.is_some_and(|by| reads_due_key(*db, command, request, state, by));
-                if is_due || matches!(user, Some(None)) || is_monitored && command.runs_script {
+                if is_due || is_monitored && command.runs_script {
                     return false;
                 }
                 *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -169,10 +173,9 @@ impl<B: Backend> Session<B> {
                     reply_time: ReplyTime::new(shown, now),
                     seed: *seed,
                     node: call.as_ref().map(|call| call as &dyn LocalNode),
-                    user: user.flatten().map(|user| &**user),
+                    user,
                     ..Read::new(state, *db, now)
                 };
-                let (args, start): (ArgList<'_>, _) = (request.args().collect(), reply.len());
                 reply.set_protocol(style.protocol);
                 let is_no_op = try_no_op(&read, command, Args::new(&args), reply);
                 if let Some(call) = call.as_ref().filter(|_| is_no_op) {

@@ -65,7 +65,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    fn needs_cluster(&self, command: &Command, route: Route) -> bool {
+    pub(super) fn needs_cluster(&self, command: &Command, route: Route) -> bool {
         // `staleness-max` is the limit for local reads.
         let reads_need_it = self.read_mode != ReadMode::Local;
         match route {

@@ -89,19 +89,23 @@ impl<B: Backend> Session<B> {
     /// `PSYNC replicationid offset`
     pub(super) async fn psync(&mut self, args: Args<'_>) -> Result<(), Failed> {
         let next = args.integer(2)?;
-        self.start_replication(Some((args.at(1), next))).await
+        self.start_replication(args, Some((args.at(1), next))).await
     }
 
     /// `SYNC`: like `PSYNC ? -1`, for replicas without partial resync.
-    pub(super) async fn sync(&mut self) -> Result<(), Failed> {
-        self.start_replication(None).await
+    pub(super) async fn sync(&mut self, args: Args<'_>) -> Result<(), Failed> {
+        self.start_replication(args, None).await
     }
 
-    async fn start_replication(&mut self, position: Option<(&[u8], i64)>) -> Result<(), Failed> {
+    async fn start_replication(
+        &mut self,
+        args: Args<'_>,
+        position: Option<(&[u8], i64)>,
+    ) -> Result<(), Failed> {
         if self.client.replica.get().is_some() {
             return Err(Error::text("ERR This connection is already a replica").into());
         }
-        self.backend.confirm_read(ReadMode::Index, self.caller()).await?;
+        self.confirm_command(ReadMode::Index, args).await?;
         audit::accepted(&self.client, if position.is_some() { "PSYNC" } else { "SYNC" });
         let host = self.handshake.host.clone().unwrap_or_else(|| {
             let (host, _) = super::server::host_and_port(&self.client.origin.addr);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use quorate_keyspace::Millis;
 
-use super::backend::Backend;
+use super::backend::{Backend, ReadMode};
 use super::call_stats::CallContext;
 use super::expiry_check::any_reads_due_key;
 use super::{COUNTED_CHUNK_BYTES_MIN, ConnectedClient, Flow, ServerContext, Session};
@@ -43,6 +43,9 @@ impl<B: Backend> Session<B> {
                         || self.needs_timestamp(|state, by| any_reads_due_key(reads, state, by)))
                 {
                     self.backend.commit_tick().await;
+                }
+                if read_index.is_ok() && self.read_mode != ReadMode::Local {
+                    self.confirm_login();
                 }
                 read_index
             }
@@ -99,14 +102,16 @@ impl<B: Backend> Session<B> {
         let (mut done, reads) = (0, self.pending.leading_len());
         let bytes_max =
             self.output.allowance_bytes().saturating_sub(self.output_bytes() - self.output.reply.len());
-        let Session { backend, pending, output, seed, client, .. } = self;
+        let Session { backend, pending, output, seed, client, login, .. } = self;
         let ((pending, backoffs), reply) = (pending.slots_and_backoffs(), &mut output.reply);
         let shown = backend.time();
         let (started, ended) = backend.with_state(|state| {
             // Created under the lock, so that the wait for it is not execution time.
             let call = CallContext::new(backend.context(), Some(client.handle()));
             let started = call.last_end();
-            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
+            let identity = login.identity().map(Arc::as_ref);
+            let mut reading =
+                ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call, identity };
             while let Some(slot) = pending[..reads].get_mut(done) {
                 if may_block || !slot.any_command(|command| command.runs_script) {
                     reading.run_slot(slot, reply);

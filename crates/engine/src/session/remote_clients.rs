@@ -20,7 +20,7 @@ use quorate_commands::Args;
 use quorate_resp::{Decoder, Limits, Request, encode_request};
 
 use super::backend::Backend;
-use super::{blocking, client};
+use super::{blocking, kill};
 use crate::clients::notifications::outbox::Outgoing;
 use crate::clients::notifications::tracking;
 
@@ -50,7 +50,7 @@ async fn handle_request<B: Backend>(backend: &B, request: &Request) -> i64 {
     match args.at(0) {
         // Forwarded as the client wrote it, so in any case.
         name if name.eq_ignore_ascii_case(b"CLIENT") && args.is(1, "KILL") => {
-            client::kill_for_peer(context, args)
+            kill::kill_for_peer(context, args)
         }
         name if name.eq_ignore_ascii_case(b"CLIENT") => blocking::unblock_for_peer(backend, args).await,
         b"KNOWS" => {

@@ -11,12 +11,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::{Args, Command, Error, SUBSCRIPTION_BYTES_MAX, SubscriptionKind, User};
+use quorate_commands::{Args, Command, Error, SUBSCRIPTION_BYTES_MAX, SubscriptionKind};
 use quorate_resp::{Protocol, Reply, Request};
 use smallvec::SmallVec;
 
 use super::backend::{Backend, ReadMode};
 use super::{Flow, Registration, Session};
+use crate::clients::identity::Identity;
 use crate::clients::notifications::{Action, Notification, Notifications};
 use crate::requests::group::{Act, Failure, Slot};
 use quorate_machine::state::internal;
@@ -166,7 +167,7 @@ impl<B: Backend> Session<B> {
             self.pending.push(Slot::Ready(change.confirmation));
         } else {
             change
-                .into_slots(&self.client, self.login.revocable_user(), notifications)
+                .into_slots(&self.client, self.login.identity().cloned(), notifications)
                 .into_iter()
                 .for_each(|slot| self.pending.push(slot));
         }
@@ -179,7 +180,7 @@ impl Change {
     fn into_slots(
         self,
         client: &Registration,
-        user: Option<Arc<User>>,
+        identity: Option<Arc<Identity>>,
         notifications: &Arc<Notifications>,
     ) -> [Slot; 2] {
         let Change { kind, adds, names, confirmation } = self;
@@ -192,8 +193,9 @@ impl Change {
             drop(pending);
             effects.push(Notification::Subscribers(Box::new(move |subscribers, limits| {
                 // The user may have changed while the subscription was committing.
-                if adds && user.is_some_and(|user| subscribers.is_forbidden(&user, kind, &names)) {
-                    client.revoke();
+                if adds && identity.is_some_and(|identity| subscribers.is_forbidden(&identity, kind, &names))
+                {
+                    client.end_login();
                 }
                 subscribers.change(&client, kind, adds, names, confirmation, limits);
             })));

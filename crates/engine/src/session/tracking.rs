@@ -253,7 +253,7 @@ async fn can_redirect_to(backend: &impl Backend, id: u64) -> bool {
     let clients = &backend.context().clients;
     if clients.remote_node_of(id).is_some() {
         let request = remote_clients::encode(&[b"KNOWS", id.to_string().as_bytes()]);
-        return backend.query_other_nodes(Some(id), request).await > 0;
+        return backend.query_other_nodes(Some(id), request).await.sum > 0;
     }
     clients.get(id).is_some_and(|other| !other.is_push_queue_closed())
 }

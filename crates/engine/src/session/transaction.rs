@@ -30,7 +30,7 @@ use super::unavailable::Failed;
 use super::{Flow, Session, replies};
 use crate::apply::long_commands::run_blocking;
 use crate::apply::reading::ReadContext;
-use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction};
+use crate::requests::group::{Failure, Queued, Slot, Style, Transaction};
 
 const WATCH_INSIDE: &str = "ERR WATCH inside MULTI is not allowed";
 
@@ -51,7 +51,7 @@ impl<B: Backend> Session<B> {
         if self.multi.is_open() {
             return Err(Error::text(WATCH_INSIDE).into());
         }
-        let now = self.backend.confirm_read(self.read_mode, self.caller()).await?;
+        let now = self.confirm_command(self.read_mode, args).await?;
         // A key that has already expired is watched as missing, so its removal does not count as a change.
         if self.needs_timestamp(|state, by| args.from(1).iter().any(|key| is_due(state, self.db, key, by))) {
             self.backend.commit_tick().await;
@@ -120,7 +120,6 @@ impl<B: Backend> Session<B> {
         let (mut db, mut protocol) = (self.db, style.protocol);
         let elements = queue.len();
         let (mut commands, mut parts) = (Vec::new(), Vec::new());
-        let mut asks_user = false;
         for (command, request) in queue {
             if self.login.is_restricted() {
                 let args: Vec<&[u8]> = request.args().collect();
@@ -130,7 +129,6 @@ impl<B: Backend> Session<B> {
                     continue;
                 }
             }
-            asks_user |= command.asks_user;
             match command.route {
                 Route::Session(kind) if needs_session => {
                     if kind == SessionCommand::Immediate(ImmediateCommand::Select) {
@@ -155,8 +153,7 @@ impl<B: Backend> Session<B> {
         for Queued { db, command, request, .. } in &commands {
             self.note_idle_query(*db, command, request);
         }
-        let caller = asks_user.then(|| self.login.restricted_user()).flatten();
-        (Transaction { command, watched, commands, elements, style, caller }, parts)
+        (Transaction { command, watched, commands, elements, style }, parts)
     }
 
     /// Runs a transaction that has session commands. No other request is pending.
@@ -233,7 +230,7 @@ impl<B: Backend> Session<B> {
         let is_logged = group.iter().any(Slot::is_logged);
         self.prepare_idle_times(is_logged).await;
         if is_logged {
-            return self.backend.write(RequestGroup::of(self.client.handle(), group)).await;
+            return self.backend.write(self.group(group)).await;
         }
         let is_data_read = group.iter().any(needs_read_index);
         let now = if is_data_read {
@@ -246,15 +243,17 @@ impl<B: Backend> Session<B> {
         }
         let needs_thread = !self.login.is_direct_caller()
             && group.iter().any(|slot| slot.any_command(|command| command.runs_script));
-        let Session { backend, client, seed, output, .. } = self;
+        let Session { backend, client, seed, output, login, .. } = self;
         let permit = if needs_thread { Some(backend.context().script_threads.acquire().await) } else { None };
         backend.wait_to_read().await;
         let mut reply = Reply::new(output.reply.protocol());
         let call = CallContext::new(backend.context(), Some(client.handle()));
         let shown = backend.time();
+        let identity = login.identity().map(|identity| &**identity);
         let mut read = || {
             backend.with_state(|state| {
-                let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call };
+                let mut reading =
+                    ReadContext { state, now: now.max(state.clock), shown, seed, calls: &call, identity };
                 group.iter_mut().for_each(|slot| reading.run_slot(slot, &mut reply));
             })
         };

@@ -23,6 +23,7 @@ use quorate_resp::Request;
 
 use super::admit::is_exec;
 use super::backend::{Admission, Backend, StartWait};
+use super::catch_up::Patience;
 use super::connection::hello_logs_in;
 use super::execute::{ArgList, Step};
 use super::multi::Multi;
@@ -40,6 +41,8 @@ pub(super) enum Rejection {
     Error(Error),
     /// The node cannot serve this command now.
     Unavailable(&'static Command, String),
+    /// The users must catch up first.
+    Outdated(Patience),
     /// It is not from a Redis client.
     Close,
 }
@@ -200,6 +203,7 @@ impl<B: Backend> Session<B> {
                 self.reject(args, &Error::text(text), must_close);
                 return if must_close { Step::Close } else { self.flow_after_failure().into() };
             }
+            Rejection::Outdated(_) => unreachable!("the request is admitted again after the wait"),
             Rejection::Close => return Step::Close,
         }
         Step::Taken

@@ -144,10 +144,11 @@ impl<B: Backend> Session<B> {
         };
         // A change of subscriptions overwrites nothing, so the rules for a client's late writes do not apply.
         let client = slots.iter().any(|slot| slot.command().is_some()).then(|| self.client.handle());
+        let identity = self.login.identity().cloned();
         let arrival = if client.is_some() { arrival } else { Arrival::at(now) };
         match self
             .backend
-            .submit(RequestGroup { client, slots }, self.submitted.next_link(is_no_op), arrival)
+            .submit(RequestGroup { client, identity, slots }, self.submitted.next_link(is_no_op), arrival)
             .await
         {
             Ok(receipt) => self.submitted.push(group, receipt),
@@ -193,6 +194,7 @@ impl<B: Backend> Session<B> {
             Ok(replies) => {
                 self.pending.record_reply_bytes(replies.len(), group.plan.reads);
                 self.output_replies(&group, replies);
+                self.confirm_login();
             }
             Err(failure) => {
                 // The client must get the error before a later write runs.

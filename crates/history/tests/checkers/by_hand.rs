@@ -2,7 +2,8 @@
 
 use quorate_history::AnomalyKind::*;
 use quorate_history::{
-    Action, AnomalyKind, History, KeyOp, Operation, Outcome, Reply, Step, Tolerances, check_history,
+    Action, AnomalyKind, History, KeyOp, Operation, Outcome, Reply, Step, Tolerances, UserChange,
+    check_history,
 };
 
 /// The time of a call, its action and its outcome.
@@ -244,6 +245,37 @@ fn locks_and_keys_respect_their_ttl() {
     late.push(read(1900, true));
     check("there long after", late, &[(Late, &[0, 41])]);
     check("there as long as no client gets a reply", vec![set_with_ttl(1), read(1900, true)], &[]);
+}
+
+#[test]
+fn a_request_is_judged_by_the_changes_that_were_acknowledged_before_it() {
+    let user = || "u".to_owned();
+    let define =
+        |password: &str, is_permitted| UserChange::Define { password: password.into(), is_permitted };
+    let ok = |at| Outcome::Answered(at, Reply::Nil);
+    // The first definition ends at 2, and the access runs from 20 to 21.
+    let found = |change: UserChange, (called, outcome): (u64, Outcome), login: u64, access: Outcome| {
+        let mut history = history(vec![
+            (1, Action::ChangeUser { user: user(), change: define("old", true) }, ok(2)),
+            (called, Action::ChangeUser { user: user(), change }, outcome),
+            (login, Action::LogIn { user: user(), password: "old".into() }, ok(login + 1)),
+            (20, Action::Access { user: user(), writes: false }, access),
+        ]);
+        history.operations[3].connection = 2;
+        check_history(&history, &Tolerances::default()).counts.keys().copied().collect::<Vec<_>>()
+    };
+    let (before, during, denied) =
+        (|| (10, ok(11)), || (10, ok(21)), || Outcome::Refused(21, "NOPERM".into()));
+    for change in [define("old", false), UserChange::EndLogins, UserChange::Delete] {
+        assert_eq!(found(change.clone(), before(), 5, ok(21)), [RevokedAccess], "{change:?}");
+        assert_eq!(found(change.clone(), during(), 5, ok(21)), [], "{change:?}");
+        assert_eq!(found(change.clone(), (10, Outcome::Unknown(11)), 5, ok(21)), [], "{change:?}");
+    }
+    assert_eq!(found(UserChange::EndLogins, before(), 15, ok(21)), [], "a later login");
+    assert_eq!(found(define("new", true), before(), 5, ok(21)), [], "a login outlasts its password");
+    assert_eq!(found(define("new", true), before(), 15, ok(21)), [RevokedAccess]);
+    assert_eq!(found(define("old", true), before(), 5, denied()), [WrongDenial]);
+    assert_eq!(found(define("old", false), during(), 5, denied()), []);
 }
 
 #[test]

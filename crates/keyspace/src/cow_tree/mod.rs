@@ -25,6 +25,7 @@ mod splice;
 mod tests;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 pub use iter::TreeIter;
 use node::{Child, Node};
@@ -57,6 +58,12 @@ impl<T: TreeItem> CowTree<T> {
     /// Whether there is no item.
     pub fn is_empty(&self) -> bool {
         self.root.is_none()
+    }
+
+    /// Whether both are unchanged clones of one tree, in constant time. `false` does not imply a difference.
+    pub fn is_same(&self, other: &CowTree<T>) -> bool {
+        let address = |tree: &CowTree<T>| tree.root.as_ref().map(|root| Arc::as_ptr(&root.node));
+        address(self) == address(other)
     }
 
     /// Returns the total weight of the items, in constant time.

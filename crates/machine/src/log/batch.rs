@@ -25,6 +25,9 @@
 //!             4, unblock: u64 ticket, u8 reason (0 timeout, 1 error, 2 client gone), seven zero bytes
 //!             8, internal: as 0; the first argument names the request
 //!            16, with a restricted user: u32 length of the user's name and its bytes, then as 0
+//!            32, from feature level 10, the principal of the requests behind it, which is not counted as one: nothing,
+//!                or u64 version of the users, u8 credential (0 confirmed, 1 a password, followed by its SHA-256,
+//!                2 anonymous) and the user's name
 //!   end    8  only in kind 7: the latest timestamp with which this copy of the batch takes effect
 //! ```
 //!
@@ -251,7 +254,7 @@ impl<'a> EntryData<'a> {
                 if kind == KIND_NODE_TIMEOUT {
                     return Ok(EntryData::NodeTimedOut(timestamp, origin));
                 }
-                let requests = Requests { data, position: HEADER_BYTES, left: count };
+                let requests = Requests { data, position: HEADER_BYTES, left: count, principal: None };
                 Ok(EntryData::Batch { timestamp, origin, sequence: u64_at(head, 40), deadline, requests })
             }
             kind => Err(DecodeError::Kind(kind)),

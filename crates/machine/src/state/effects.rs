@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use quorate_commands::{
-    Args, Command, EventClasses, Events, Evicted, LocalNode, PendingDelivery, PubsubEvent, State, Ticket,
-    UnblockOutcome, UnblockSink, Waiter,
+    Args, Command, Denial, EventClasses, Events, Evicted, LocalNode, PendingDelivery, PubsubEvent, State,
+    Ticket, UnblockOutcome, UnblockSink, Waiter,
 };
 use quorate_keyspace::{Changes, DbIndex, Garbage, Keyspace};
 use quorate_raft_types::NodeId;
@@ -21,6 +21,8 @@ use crate::log::batch::{DecodeError, Origin};
 pub enum Effect<'a> {
     /// A write has run without blocking, and has left this state.
     Executed { state: &'a State, command: &'static Command, args: &'a [&'a [u8]], reply: &'a [u8] },
+    /// The users at this position do not let a request run.
+    Denied { denial: &'a Denial, command: &'static Command, args: Args<'a> },
     /// The current request has blocked.
     Blocked(Ticket),
     /// The current request has popped an element without blocking.

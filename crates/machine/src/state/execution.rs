@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::{mem, slice, vec};
 
 use quorate_commands::{
-    Args, BlockContext, Error, Events, Flag, SHORT_WORK_BYTES_MAX, State, Ticket, Unblocker, User, Work,
-    WriteContext, time, work_bytes,
+    Args, BlockContext, Error, Events, Flag, Principal, SHORT_WORK_BYTES_MAX, State, Ticket, Unblocker, User,
+    Work, WriteContext, time, work_bytes,
 };
-use quorate_keyspace::{Millis, Rng, Version};
+use quorate_keyspace::{DbIndex, Millis, Rng, Version};
 use quorate_mutations::Mutation;
 use quorate_raft_types::NodeId;
 use quorate_resp::Reply;
@@ -42,6 +42,8 @@ pub struct Batch<'a> {
     stats: &'a mut EntryStats,
     next: Option<Result<BatchItem<'a>, DecodeError>>,
     rest: Requests<'a>,
+    /// The login of the current item.
+    principal: Option<Principal<'a>>,
     /// The remaining writes of the current transaction.
     queued: vec::IntoIter<BatchRequest<'a>>,
     /// The memory in use before the batch.
@@ -75,6 +77,7 @@ impl<'a> Batch<'a> {
             stats,
             next: requests.next(),
             rest: requests,
+            principal: None,
             queued: vec::IntoIter::default(),
             bytes_max: usize::MAX,
             rng: Rng::from_u64(id.seed),
@@ -124,12 +127,23 @@ impl<'a> Batch<'a> {
         reply: &mut Reply,
         in_transaction: impl FnOnce(&mut Self, &mut F, Result<bool, Error>, &mut Reply),
     ) -> Result<(), DecodeError> {
+        self.principal = self.rest.principal();
         match mem::replace(&mut self.next, self.rest.next()).ok_or_else(|| self.malformed())?? {
             BatchItem::Request(request, deadline) => self.request(frontend, &request, deadline, reply),
             BatchItem::Unblock { ticket, how } => {
                 self.flush(frontend);
                 let was_blocked = self.unblocker(&mut WaiterEffects(frontend)).unblock(ticket, how);
                 reply.integer(i64::from(was_blocked));
+            }
+            BatchItem::Internal(args) if let Some(name) = internal::killed_user(&args) => {
+                let request: [&[u8]; 4] = [b"CLIENT", b"KILL", b"USER", name];
+                match self.authorize(frontend, &BatchRequest::new(DbIndex::ZERO, None, request.into())) {
+                    Ok(()) => {
+                        self.state.users.end_logins(name);
+                        reply.integer(self.state.users.version().cast_signed());
+                    }
+                    Err(error) => reply.error(&error.to_string()),
+                }
             }
             BatchItem::Internal(args) => {
                 self.version.0 += 1;
@@ -143,7 +157,7 @@ impl<'a> Batch<'a> {
                 self.version.0 += 1;
                 let version = self.version;
                 time::advance(self.state, self.state.clock);
-                let runs = self.evict_for(frontend, &requests).map(|()| {
+                let runs = self.admit(frontend, &requests).map(|()| {
                     is_unchanged(self.state, self.state.clock, watched.iter().copied())
                         || Mutation::GivenUpElsewhere.is_on() && frontend.local_node().is_none()
                 });
@@ -193,7 +207,7 @@ impl<'a> Batch<'a> {
         let start = reply.len();
         let Origin { node, incarnation } = self.id.origin;
         let block = BlockContext { node: node.0, incarnation, deadline };
-        let ticket = match self.evict_for(frontend, slice::from_ref(request)) {
+        let ticket = match self.admit(frontend, slice::from_ref(request)) {
             Ok(()) => self.write(frontend, request, Some(block), reply),
             Err(error) => {
                 reply.error(&error.to_string());
@@ -218,8 +232,23 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Makes room for a request or a whole transaction, and fails if it may add data and memory is full. It was admitted
-    /// against an earlier state, and other entries may have been applied since.
+    /// Repeats the checks of a request or a whole transaction. Its node has admitted it against an earlier state.
+    fn admit(&mut self, frontend: &mut impl Frontend, requests: &[BatchRequest<'_>]) -> Result<(), Error> {
+        if self.principal.is_some_and(|principal| principal.version != self.state.users.version()) {
+            requests.iter().try_for_each(|request| self.authorize(frontend, request))?;
+        }
+        self.evict_for(frontend, requests)
+    }
+
+    fn authorize(&self, frontend: &mut impl Frontend, request: &BatchRequest<'_>) -> Result<(), Error> {
+        let Some((principal, command)) = self.principal.zip(request.command) else { return Ok(()) };
+        let args = Args::new(&request.args);
+        let Err(denial) = self.state.users.authorize(principal, command, args) else { return Ok(()) };
+        frontend.emit(Effect::Denied { denial: &denial, command, args });
+        Err(denial.error(command, args))
+    }
+
+    /// Makes room for these requests, and fails if they may add data and memory is full.
     fn evict_for<F: Frontend>(
         &mut self,
         frontend: &mut F,
@@ -308,9 +337,11 @@ impl<'a> Batch<'a> {
             frontend.emit(Effect::LargeCommand { state: self.state, adds_data });
         }
         // Use the user's definition at this position in the log. A deleted user has no permissions.
-        let user = request.user.map(|name| match self.state.users.get(name) {
-            Some(user) => Arc::clone(user),
-            None => Arc::new(User::gone(name)),
+        let name = self.principal.filter(|_| command.asks_user).map(|principal| principal.name);
+        let user = request.user.or(name).and_then(|name| match self.state.users.get(name) {
+            Some(user) if user.is_unrestricted() && request.user.is_none() => None,
+            Some(user) => Some(Arc::clone(user)),
+            None => Some(Arc::new(User::gone(name))),
         });
         let context = WriteContext {
             db,

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use quorate_commands::locks::{LockAction, LockRequest};
-use quorate_commands::settings::SettingId;
+use quorate_commands::settings::{SettingId, logged_password};
 use quorate_commands::{MemoryReport, State, SubscriptionKind, Ticket, Unblocker};
 use quorate_keyspace::{Blob, DbIndex, Millis};
 use quorate_raft_types::NodeId;
@@ -19,6 +19,7 @@ const COMPARE: &[u8] = b"compare";
 const FORGET: &[u8] = b"forget";
 const DELIVERY_ACKS: &[u8] = b"hand-overs";
 const FIRST_PASSWORD: &[u8] = b"first-password";
+const KILL_USER: &[u8] = b"kill-user";
 const MEMORY_LIMIT: &[u8] = b"memory-limit";
 const VOTER_DOWN: &[u8] = b"voter-down";
 const EARLIER_READS: &[u8] = b"earlier-reads";
@@ -61,8 +62,19 @@ pub fn renew_delivery(ticket: Ticket) -> Request {
 }
 
 /// Sets the password of a cluster that has never had one.
-pub fn first_password(password: &str) -> Request {
-    Request::from_args([FIRST_PASSWORD, password.as_bytes()])
+pub fn first_password(password: &str, level: u32) -> Request {
+    let hashed = (level >= State::HASHED_PASSWORDS).then(|| logged_password(password.as_bytes()));
+    Request::from_args([FIRST_PASSWORD, hashed.as_deref().unwrap_or(password.as_bytes())])
+}
+
+/// Ends the logins of a user. Its reply is the new version of the users. Needs [`State::JUDGED_REQUESTS`].
+pub fn kill_user(name: &[u8]) -> Request {
+    Request::from_args([KILL_USER, name])
+}
+
+/// Decodes a request of [`kill_user`].
+pub(super) fn killed_user<'a>(args: &[&'a [u8]]) -> Option<&'a [u8]> {
+    if let [KILL_USER, name] = *args { Some(name) } else { None }
 }
 
 /// Reports the sending node's memory, or that it has no limit. Memory pressure needs [`State::MEMORY_BUDGET`].
@@ -85,7 +97,7 @@ pub fn earlier_reads(db: DbIndex, reads: &[(Millis, Blob)]) -> Request {
     Request::from_args([EARLIER_READS, &db, &times].into_iter().chain(keys))
 }
 
-/// Changes a lock. Unlike the other requests, it has a reply: the result of its action. Needs [`State::LOCK_TABLE`].
+/// Changes a lock. Its reply is the result of its action. Needs [`State::LOCK_TABLE`].
 pub fn change_lock(LockRequest { action, name, holder, ttl_ms }: LockRequest<'_>) -> Request {
     let (_, verb) = LOCK_ACTIONS.iter().find(|(known, _)| *known == action).expect("each action has a name");
     Request::from_args([verb, name, holder, ttl_ms.to_string().as_bytes()])

@@ -198,6 +198,9 @@ impl<'a, F: Frontend> Entry<'a, F> {
             // Like an expired key, the hash is nothing that an undo should restore.
             self.frontend.written(state, Writer::Expiry);
         }
+        if level >= State::JUDGED_REQUESTS {
+            self.replicated.state.upgrade_users();
+        }
         self.replicated.level = self.replicated.level.max(level);
     }
 

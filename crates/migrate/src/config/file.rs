@@ -17,7 +17,6 @@ use super::server::Version;
 use super::source::{SourceConfig, copied_setting, parse_user, split_user_line};
 use crate::Event;
 use crate::connection::{command, slices};
-use crate::error::quoted;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The number of files that `include` lines may name in total.
@@ -195,10 +194,7 @@ impl Parser<'_> {
                 self.found.users.push((place.to_owned(), user.clone(), rules.to_vec()));
             }
             // The new name is a secret.
-            (b"rename-command", [command, ..]) => self.config.events.push(Event::Warning(format!(
-                "{place}: rename-command is not supported, so {} keeps its name; deny it with an ACL rule instead",
-                quoted(command)
-            ))),
+            (b"rename-command", [command, ..]) => self.config.disabled.insert(command),
             _ => self.setting(place, &name, &args.join(&b' ')),
         }
         if name == b"dir" {

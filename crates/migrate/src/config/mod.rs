@@ -8,9 +8,11 @@
 //! Invariants:
 //! - Until the data is complete, only settings that help to store it change. A failed import changes no login.
 //! - A cluster that needs a password still needs one afterwards, and the import's own password stays valid.
+//! - No imported user may run a command that the source has disabled.
 //! - After a plan has been applied, the next plan is empty.
 //! - No message quotes a password or a hash.
 
+mod disabled;
 pub(crate) mod file;
 mod plan;
 mod server;

@@ -154,6 +154,11 @@ impl Plan {
                     "the source's configuration has no password, so the cluster keeps its own; give it to the \
                      clients, or remove it with CONFIG SET requirepass \"\"".into(),
                 ));
+                // The source's clients will use it.
+                if source.disabled.names().is_some() {
+                    self.users
+                        .extend(cluster.users.get(name).and_then(|kept| source.disabled.denied_to(kept)));
+                }
             } else if name == DEFAULT_USER && !was_open && !has_password(user) {
                 let what =
                     "the user default is disabled in the source; the cluster keeps it with its own password";
@@ -164,8 +169,8 @@ impl Plan {
                     if exists { "the cluster's user of that name is kept" } else { "it is disabled" };
                 self.events.push(Event::Warning(format!(
                     "the user {shown} has no password and would open the cluster, so {outcome}; to give it one, run \
-                     ACL SETUSER {} on >PASSWORD",
-                    name.escape_ascii()
+                     ACL SETUSER {} on '>PASSWORD'",
+                    quorate_settings::shell_word(name.escape_ascii().to_string())
                 )));
                 self.users.extend((!exists).then(|| with_rules(user, &[b"off", b"resetpass"])).flatten());
             } else if *name == cluster.user {

@@ -15,10 +15,12 @@ pub(super) type Version = (u32, u32);
 /// Returns the server's version, if it shows it.
 pub(super) fn version(connection: &mut Connection) -> Result<Option<Version>, Error> {
     let version = unless_rejected(connection.info_field("server", "redis_version"))?.flatten();
-    Ok(version.and_then(|version| {
-        let mut numbers = version.split('.').map(|number| number.parse().ok());
-        Some((numbers.next()??, numbers.next()??))
-    }))
+    Ok(version.as_deref().and_then(parse_version))
+}
+
+pub(super) fn parse_version(text: &str) -> Option<Version> {
+    let mut numbers = text.split('.').map(|number| number.parse().ok());
+    Some((numbers.next()??, numbers.next()??))
 }
 
 /// Adds the server's settings to `config`, and its users if `reads_users`. Returns whether anything is known.

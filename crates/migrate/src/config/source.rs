@@ -7,8 +7,10 @@ use std::path::Path;
 use quorate_commands::settings::{Scope, Setting, Value, ValueError, settings};
 use quorate_commands::{DEFAULT_USER, InvalidUser, User};
 
+use super::disabled::Disabled;
 use super::file::{self, HostFiles};
 use super::server;
+use crate::error::quoted;
 use crate::{Address, Connection, Error, Event, Observer};
 
 /// The note for a source that does not show its users and settings, such as a file.
@@ -48,6 +50,8 @@ pub struct SourceConfig {
     pub(super) users: BTreeMap<Vec<u8>, User>,
     /// The settings that can be copied, by name.
     pub(super) settings: BTreeMap<&'static str, (&'static Setting, Value)>,
+    /// The commands that no user may run.
+    pub(super) disabled: Disabled,
     /// Users and passwords that are known in plain text.
     pub(super) logins: Vec<(Option<String>, String)>,
     /// Notes and warnings about the parts that are left out.
@@ -77,10 +81,18 @@ impl SourceConfig {
                         address.name()
                     )));
                 }
+                config.disabled = Disabled::read(&mut connection, version)?.ok_or_else(|| {
+                    Error::Incompatible(format!(
+                        "cannot tell which commands {} has disabled, because it rejects COMMAND INFO; allow that \
+                         command, or use --redis-conf FILE",
+                        address.name()
+                    ))
+                })?;
             }
             config.logins.extend(address.password.clone().map(|password| (address.user.clone(), password)));
         }
         file::read(&HostFiles, sources.redis_conf, sources.acl_file, version, &mut config);
+        config.deny_disabled_commands();
         let count = config.problems.len();
         if count == 0 {
             return Ok(config);
@@ -91,6 +103,21 @@ impl SourceConfig {
         }
         let problems = config.problems.join("\n  ");
         Err(Error::Usage(format!("cannot import the users and settings; nothing was changed:\n  {problems}")))
+    }
+
+    pub(super) fn deny_disabled_commands(&mut self) {
+        let Some(names) = self.disabled.names() else { return };
+        for (name, user) in &mut self.users {
+            match self.disabled.denied_to(user) {
+                Some(restricted) => *user = restricted,
+                None => self
+                    .problems
+                    .push(format!("user {} has too many rules to be denied {names}", quoted(name))),
+            }
+        }
+        self.events.push(Event::Warning(format!(
+            "the source has disabled or renamed {names}, so the imported users are denied these commands"
+        )));
     }
 
     /// Records a value. A later one replaces it, except for the client classes that the later one does not name.
@@ -124,6 +151,7 @@ pub fn note_left_behind(source: &Address, observer: &mut dyn Observer) -> Result
     let mut config = SourceConfig::default();
     let read = Connection::open(source).and_then(|mut connection| {
         let version = server::version(&mut connection)?;
+        config.disabled = Disabled::read(&mut connection, version)?.unwrap_or_default();
         server::read(&mut connection, source, version, true, &mut config)
     });
     match read {
@@ -150,6 +178,7 @@ pub fn note_left_behind(source: &Address, observer: &mut dyn Observer) -> Result
     for (what, names) in [("users", users), ("settings", settings)] {
         parts.extend((!names.is_empty()).then(|| format!("{what}: {}", names.join(", "))));
     }
+    parts.extend(config.disabled.names().map(|names| format!("the restriction of {names}")));
     if !parts.is_empty() {
         let parts = parts.join("; ");
         observer.event(Event::Note(format!("not imported without --with-config: {parts}")));

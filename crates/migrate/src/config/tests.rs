@@ -120,7 +120,7 @@ fn every_problem_is_named_and_no_secret() {
         !all.contains("hunter2") && all.contains("rule 2: Syntax error; invalid rule 3: Unknown"),
         "{all}"
     );
-    assert!(all.contains("'CONFIG' keeps its name") && all.contains("Quorate: masterauth"), "{all}");
+    assert!(all.contains("Quorate: masterauth"), "{all}");
 }
 
 #[test]
@@ -231,6 +231,7 @@ fn a_managed_server_yields_its_password_or_an_error() {
     let server = Fake::start(|request| match request {
         "INFO server" => bulk("redis_version:7.1.0\r\n"),
         "PING" | "AUTH token" => "+OK\r\n".into(),
+        _ if request.starts_with("COMMAND INFO ") => command_rows(request, &["config", "acl", "hgetex"]),
         _ => "-ERR unknown command\r\n".into(),
     });
     let read =
@@ -245,5 +246,53 @@ fn a_managed_server_yields_its_password_or_an_error() {
     assert!(matches!(read(&server.address), Err(Error::Incompatible(_))));
     let mut notes = Recorder(Vec::new());
     note_left_behind(&with_password, &mut notes).expect("a note");
-    assert_eq!(notes.0, ["not imported without --with-config: the password"]);
+    assert_eq!(notes.0, ["not imported without --with-config: the password; the restriction of ACL, CONFIG"]);
+}
+
+/// The reply to `COMMAND INFO` of a server that lacks some commands.
+fn command_rows(request: &str, absent: &[&str]) -> String {
+    let row = |name| if absent.contains(&name) { "$-1\r\n" } else { "*1\r\n+row\r\n" };
+    let rows: Vec<_> = request.split(' ').skip(2).map(row).collect();
+    format!("*{}\r\n{}", rows.len(), rows.concat())
+}
+
+fn may_run(user: &quorate_commands::User, request: &str) -> bool {
+    let args: Vec<&[u8]> = request.split(' ').map(str::as_bytes).collect();
+    let args = quorate_commands::Args::new(&args);
+    user.check(quorate_commands::resolve(args).expect("a command"), args).is_ok()
+}
+
+#[test]
+fn a_command_that_a_running_source_has_disabled_stays_denied() {
+    let read = |shows_commands: bool| {
+        let server = Fake::start(move |request| match request {
+            "INFO server" => bulk("redis_version:7.0.0\r\n"),
+            "PING" => "+OK\r\n".into(),
+            "ACL LIST" => format!("*1\r\n{}", bulk("user app on nopass ~a +@all (~b +@all)")),
+            _ if request.starts_with("COMMAND INFO ") && shows_commands => {
+                command_rows(request, &["del", "hgetex"])
+            }
+            _ => "-ERR unknown command\r\n".into(),
+        });
+        SourceConfig::read(ConfigSources { server: Some(&server.address), ..ConfigSources::default() })
+    };
+    let config = read(true).expect("the users");
+    let app = &config.users[&b"app"[..]];
+    assert!(!may_run(app, "DEL a") && !may_run(app, "DEL b"));
+    assert!(may_run(app, "GET b") && may_run(app, "HGETEX a FIELDS 1 f"), "it is newer than the source");
+    assert!(messages(&config.events).contains("renamed DEL,"));
+    assert!(matches!(read(false), Err(Error::Incompatible(why)) if why.contains("COMMAND INFO")));
+}
+
+#[test]
+fn a_command_that_a_file_renames_is_denied_to_the_user_that_takes_over_its_clients() {
+    let mut config = read(&[("redis.conf", "rename-command FLUSHALL hunter2\nrename-command json.del \"\"")]);
+    config.deny_disabled_commands();
+    assert!(!messages(&config.events).contains("hunter2"));
+    for mut cluster in [Cluster::default(), Cluster::protected("own")] {
+        cluster.apply(&Plan::new(&config, &cluster));
+        let default = &cluster.users[&b"default"[..]];
+        assert!(!may_run(default, "FLUSHALL") && may_run(default, "FLUSHDB"));
+        assert!(Plan::new(&config, &cluster).commands().is_empty());
+    }
 }

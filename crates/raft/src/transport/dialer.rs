@@ -289,7 +289,7 @@ mod tests {
                     return Err(ErrorKind::ConnectionRefused.into());
                 }
                 let (reader, writer) = (Box::new(tokio::io::empty()), Box::new(tokio::io::sink()));
-                Ok(Connection { reader, writer, peer: addr.parse().unwrap() })
+                Ok(Connection { reader, writer, peer: addr.parse().unwrap(), socket: None })
             })
         }
 

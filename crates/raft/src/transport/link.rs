@@ -28,7 +28,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{CallError, Channel, Inner, PeerIdentity, frame_writer::FrameWriter, secure};
 use crate::wire::{
     frame::{Class, Frame, FrameReader, Received},
-    handshake::{self, HandshakeError},
+    handshake::{self, HandshakeError, HelloError},
 };
 
 type Response = Result<Bytes, CallError>;
@@ -110,6 +110,10 @@ async fn dial(port: &Inner, target: &Target, address: &str) -> Result<Halves, Ca
         let secrets = options.secrets.current();
         let (responder, _version) =
             handshake::connect(&mut stream, target.from, target.node, target.channel, &secrets).await?;
+        // Another user can take the port of a node that is down. The socket has its owner once it is accepted.
+        if secrets.is_empty() && !super::net::is_own_user(connection.socket.as_ref()).await {
+            return Err(HandshakeError::Rejected(HelloError::OtherUser.to_string()));
+        }
         target.check(responder)?;
         Ok(stream.into_inner())
     };

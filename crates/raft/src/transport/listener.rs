@@ -28,7 +28,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Channel, Connection, Inner, Listener, Peer, USER_KIND_MIN, frame_writer::FrameWriter, secure, visits,
+    Channel, Connection, Inner, Listener, Peer, USER_KIND_MIN, frame_writer::FrameWriter, net::is_own_user,
+    secure, visits,
 };
 use crate::wire::{
     frame::{Class, Frame, FrameReader, Received},
@@ -153,12 +154,17 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
     let (addr, number) = (connection.peer, inner.forward_fence.next_connection());
     let handshake = async {
         let (connection, certificate) = secure::accept(options.tls.as_deref(), connection).await?;
+        let secrets = options.secrets.current();
+        let is_admitted = !secrets.is_empty() || is_own_user(connection.socket.as_ref()).await;
         let mut stream = tokio::io::join(connection.reader, connection.writer);
         let check = |hello: &Hello| {
+            if !is_admitted {
+                return Err(HelloError::OtherUser);
+            }
             secure::check(inner, certificate.as_ref(), hello.from.node)?;
             check_hello(&me, hello)
         };
-        let accepted = handshake::accept(&mut stream, me, &options.secrets.current(), check).await?;
+        let accepted = handshake::accept(&mut stream, me, &secrets, check).await?;
         Ok((stream, accepted))
     };
     let (stream, (hello, channel, version)) = match timeout(options.connect_timeout, handshake).await {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use quorate_service::{LocalConnection, Owner};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpSocket, TcpStream},
@@ -20,6 +21,10 @@ pub trait Net: Send + Sync + 'static {
     /// caches them. The default leaves the lookup to `connect`.
     fn resolve(&self, name: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
         Box::pin(std::future::ready(Ok(vec![name])))
+    }
+    /// Returns whether the local users who can reach this network can be told apart, so that peers need no secret.
+    fn tells_users_apart(&self) -> bool {
+        true
     }
     /// Connects to `addr` (`host:port`), from the given local address if there is one.
     fn connect(&self, from: Option<IpAddr>, addr: String) -> BoxFuture<'static, io::Result<Connection>>;
@@ -43,6 +48,17 @@ pub struct Connection {
     pub writer: Box<dyn AsyncWrite + Send + Unpin>,
     /// The other end.
     pub peer: SocketAddr,
+    /// The socket of a plain TCP connection. `None` on a simulated network, and once a certificate identifies the peer.
+    pub socket: Option<LocalConnection>,
+}
+
+/// Returns whether the other end may be a peer although it knows no secret: it runs as root or as the node's own user, who
+/// can read the data directory anyway.
+pub(super) async fn is_own_user(socket: Option<&LocalConnection>) -> bool {
+    match socket {
+        Some(socket) => matches!(socket.owner().await, Owner::Trusted(_)),
+        None => true,
+    }
 }
 
 /// A reader that replays its first byte, which was already consumed.
@@ -92,8 +108,9 @@ impl TcpNet {
         // timeouts from doubling. Some sandboxes do not support it.
         #[cfg(target_os = "linux")]
         let _ = socket2::SockRef::from(&stream).set_tcp_thin_linear_timeouts(true);
+        let socket = Some(LocalConnection::new(&stream, peer));
         let (reader, writer) = stream.into_split();
-        Connection { reader: Box::new(reader), writer: Box::new(writer), peer }
+        Connection { reader: Box::new(reader), writer: Box::new(writer), peer, socket }
     }
 
     async fn connect_one(from: Option<IpAddr>, addr: SocketAddr) -> io::Result<Connection> {
@@ -109,6 +126,10 @@ impl TcpNet {
 }
 
 impl Net for TcpNet {
+    fn tells_users_apart(&self) -> bool {
+        LocalConnection::has_owners()
+    }
+
     fn resolve(&self, name: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
         Box::pin(
             async move { Ok(tokio::net::lookup_host(name).await?.map(|addr| addr.to_string()).collect()) },

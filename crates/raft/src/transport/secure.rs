@@ -103,5 +103,5 @@ fn duplex(connection: Connection, first: Option<u8>) -> Duplex {
 
 fn tls_connection(stream: quorate_tls::Stream<Duplex>, peer: std::net::SocketAddr) -> Connection {
     let (reader, writer) = tokio::io::split(stream);
-    Connection { reader: Box::new(reader), writer: Box::new(writer), peer }
+    Connection { reader: Box::new(reader), writer: Box::new(writer), peer, socket: None }
 }

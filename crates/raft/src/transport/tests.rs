@@ -367,3 +367,74 @@ async fn tls_is_enforced_and_failures_name_their_cause() {
         }
     }
 }
+
+struct OwnedListener(quorate_service::Owner, Box<dyn Listener>);
+
+fn owned(owner: quorate_service::Owner, connection: Connection) -> Connection {
+    Connection { socket: Some(quorate_service::LocalConnection::owned_by(owner)), ..connection }
+}
+
+impl Listener for OwnedListener {
+    fn accept(&mut self) -> BoxFuture<'_, std::io::Result<Connection>> {
+        Box::pin(async { Ok(owned(self.0, self.1.accept().await?)) })
+    }
+
+    fn local_addr(&self) -> std::io::Result<SocketAddr> {
+        self.1.local_addr()
+    }
+}
+
+/// TCP on which the other end of every connection belongs to one owner.
+struct OwnedNet(quorate_service::Owner);
+
+impl Net for OwnedNet {
+    fn connect(
+        &self,
+        from: Option<std::net::IpAddr>,
+        addr: String,
+    ) -> BoxFuture<'static, std::io::Result<Connection>> {
+        let owner = self.0;
+        Box::pin(async move { Ok(owned(owner, TcpNet.connect(from, addr).await?)) })
+    }
+
+    fn bind(
+        &self,
+        addr: SocketAddr,
+        only_v6: bool,
+    ) -> BoxFuture<'static, std::io::Result<Box<dyn Listener>>> {
+        let owner = self.0;
+        Box::pin(async move { Ok(Box::new(OwnedListener(owner, TcpNet.bind(addr, only_v6).await?)) as _) })
+    }
+}
+
+#[tokio::test]
+async fn without_a_secret_only_the_own_user_is_a_peer_in_either_direction() {
+    use quorate_service::Owner::{Other, Trusted, Unknown};
+    for (owner, has_secret, is_peer) in [
+        (Trusted(0), false, true),
+        (Other(1000), false, false),
+        (Unknown, false, false),
+        (Other(1000), true, true),
+    ] {
+        let options = || {
+            let options = TransportOptions::default();
+            has_secret.then(|| options.secrets.add(b"sixteen bytes long".to_vec()).expect("it is valid"));
+            options
+        };
+        let net = OwnedNet(owner);
+        let listener = net.bind(([127, 0, 0, 1], 0).into(), false).await.expect("a free port");
+        let own = Transport::serve(Arc::new(net), vec![listener], options()).expect("it is bound");
+        own.set_identity(identity(1));
+        own.set_service(Arc::new(Arc::<Echo>::default()));
+        let (other, _) = node(identity(2), options()).await;
+        for (from, to) in [(&own, &other), (&other, &own)] {
+            from.set_advertised_address(to.identity().node, &to.local_addr().to_string());
+            match from.call(to.identity().node, Channel::Admin, 70, "x".into(), TEST_TIMEOUT).await {
+                Ok(_) => assert!(is_peer, "{owner:?}"),
+                Err(error) => {
+                    assert!(!is_peer && error.to_string().contains("as the same user"), "{owner:?}: {error}")
+                }
+            }
+        }
+    }
+}

@@ -81,6 +81,11 @@ pub(crate) enum HelloError {
     Version(u16, u16),
     #[error("this cluster requires a shared secret; set secret-file")]
     SecretRequired,
+    #[error(
+        "without a shared secret, a peer must run on the same host, as the same user or as root; set the same \
+         secret-file on all nodes"
+    )]
+    OtherUser,
     #[error("TLS: cannot verify that the peer is node {0}: {1}")]
     Certificate(NodeId, crate::ServiceError),
     #[error("unknown channel {0}")]

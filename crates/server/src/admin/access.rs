@@ -27,11 +27,11 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_commands::{Args, User, Users};
+use quorate_service::{LocalConnection, Owner};
 
 use super::audit::Audit;
-use super::owner::{Connection, Owner};
 use super::problem::{Problem, ProblemKind};
-use super::registry::{is_search, required_level};
+use super::registry::{is_for_outages, is_search, required_level};
 use super::{AdminOptions, SharedBackend};
 use crate::Secrets;
 use crate::inspect::viewer::Viewer;
@@ -140,9 +140,12 @@ impl Access {
 
         let login = credentials(head, "basic").and_then(|encoded| STANDARD.decode(encoded).ok());
         let login = login.filter(|login| !open && login.contains(&b':'));
+        // Its handler would wait for a quorum, and then act for a user that may have been revoked meanwhile.
+        let must_be_current =
+            needed == Level::Admin && !route.is_some_and(|path| is_for_outages(path.as_str()));
         let mut users = None;
         if let Some(login) = &login {
-            let known = users.insert(self.backend.users().await);
+            let known = users.insert(self.backend.users(must_be_current).await);
             if let Some(user) = known.as_ref().ok().and_then(|users| authenticate(users, login)) {
                 identify("redis-user", &String::from_utf8_lossy(user.name()));
                 let detail = "this Redis user has no admin rights: it must be allowed to run ACL SETUSER, \
@@ -162,7 +165,7 @@ impl Access {
 
         // Invalid credentials count as none: scripts send the same header to nodes with and without a token.
         let is_proxied = PROXY_HEADERS.iter().any(|name| head.headers.contains_key(*name));
-        let owner = match head.extensions.get::<Connection>().filter(|_| !is_proxied) {
+        let owner = match head.extensions.get::<LocalConnection>().filter(|_| !is_proxied) {
             Some(connection) => connection.owner().await,
             None => Owner::Unknown,
         };
@@ -174,7 +177,7 @@ impl Access {
         }
         let users = match users {
             Some(users) => users,
-            None => self.backend.users().await,
+            None => self.backend.users(must_be_current).await,
         };
         let users = users?;
         if is_open(&users) {

@@ -16,7 +16,6 @@ use quorate_commands::settings::is_secret;
 use serde_json::Value;
 
 use super::access::Level;
-use super::owner::Connection;
 use super::registry::required_level;
 use super::settings::is_cluster_setting;
 
@@ -103,10 +102,10 @@ pub(super) async fn record(mut request: Request, next: Next) -> Response {
     }
     let audit =
         Audit(Arc::new(Mutex::new(Entry { auth: "none", user: String::new(), arguments: String::new() })));
-    let connection = request.extensions().get::<Connection>();
+    let connection = request.extensions().get::<quorate_service::LocalConnection>();
     let mut line = Line {
         audit: audit.clone(),
-        client: connection.map(|connection| connection.client.to_string()).unwrap_or_default(),
+        client: connection.map(|connection| connection.remote.to_string()).unwrap_or_default(),
         action: format!("{} {}", request.method(), request.uri().path()),
         status: None,
     };

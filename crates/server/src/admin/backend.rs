@@ -4,14 +4,13 @@
 //! never undoes a change in progress.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Extension;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorate_commands::Users;
 use quorate_engine::admin::{Call, Done, NodeStatus, Refusal, RefusalKind};
-use quorate_engine::session::{Backend as _, ReadMode};
+use quorate_engine::session::{Backend as _, Caller, ReadMode};
 use quorate_engine::take_over::TakeOverState;
 use quorate_engine::{Node, NotReady, Phase};
 use quorate_tls::Reload;
@@ -22,9 +21,6 @@ use crate::Hooks;
 use crate::archiver::Archiver;
 use crate::inspect::keys::KeyBrowser;
 use crate::unusable_files::UnusableFiles;
-
-/// How long a login waits for user changes made on other nodes. After that, the last known users apply.
-const USERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The node that serves the API, as an argument of a handler and as the layer that provides it.
 pub(crate) type Local = Extension<Arc<LocalNode>>;
@@ -74,11 +70,12 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// The reason why it does not.
     fn ready(&self) -> Result<(), NotReady>;
 
-    /// The cluster's Redis users, which decide who may use the API without a token.
+    /// The cluster's Redis users, which decide who may use the API without a token. Unless they `must_be_current`, the last
+    /// known ones stand in for them without a quorum.
     ///
     /// # Errors
-    /// [`RefusalKind::Unavailable`] if this node cannot rule out a password that it has not seen yet.
-    fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>>;
+    /// [`RefusalKind::Unavailable`] if this node cannot rule out a change that it has not seen yet.
+    fn users(&self, must_be_current: bool) -> BoxFuture<'_, Result<Users, Refusal>>;
 }
 
 /// The backend as the router shares it.
@@ -125,8 +122,8 @@ impl AdminBackend for Node {
         self.readiness()
     }
 
-    fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>> {
-        async {
+    fn users(&self, must_be_current: bool) -> BoxFuture<'_, Result<Users, Refusal>> {
+        async move {
             let unknown = || Refusal {
                 kind: RefusalKind::Unavailable,
                 detail: "this node cannot check the cluster's password until it has caught up with a leader; try \
@@ -138,13 +135,11 @@ impl AdminBackend for Node {
                 return Err(unknown());
             }
             let users = || self.context().tunables().users.clone();
-            let read_index = self.confirm_read(ReadMode::Index, quorate_engine::session::Caller::Remote);
-            if is_open(&users()) {
-                // A lagging or partitioned node may have missed the first password.
-                read_index.await.map_err(|_| unknown())?;
+            // A lagging or partitioned node may have missed the first password.
+            if must_be_current || is_open(&users()) {
+                self.confirm_read(ReadMode::Index, Caller::Remote).await.map_err(|_| unknown())?;
             } else {
-                // Without a quorum, the last known users apply.
-                let _ = tokio::time::timeout(USERS_TIMEOUT, read_index).await;
+                self.catch_up(ReadMode::Index, Caller::Remote).await;
             }
             Ok(users())
         }

@@ -13,6 +13,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use quorate_service::LocalConnection;
 use quorate_tls::Server;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -22,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Limits;
-use super::owner::Connection;
 use crate::multi_listener::{ACCEPT_BACKOFF, MultiListener};
 use crate::resp::tls::TlsAcceptor;
 
@@ -51,7 +51,7 @@ pub(crate) async fn run_port(
     while let Some((stream, from, permit)) = accept(&listener, &permits, &shutdown).await {
         let (acceptor, router, shutdown) = (acceptor.clone(), router.clone(), shutdown.clone());
         connections.spawn(async move {
-            let connection = Connection::new(&stream, from);
+            let connection = LocalConnection::new(&stream, from);
             match acceptor {
                 None => serve(stream, connection, router, limits, shutdown).await,
                 Some(acceptor) => {
@@ -93,7 +93,7 @@ async fn accept(
 
 async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
-    accepted: Connection,
+    accepted: LocalConnection,
     router: Router,
     limits: Limits,
     shutdown: CancellationToken,

@@ -12,8 +12,9 @@ use crate::inspect::viewer::Viewer;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
-        .route(Level::Status, routes!(doctor))
         .search(Level::Admin, routes!(full_doctor))
+        .for_outages()
+        .route(Level::Status, routes!(doctor))
         .route(Level::Read, routes!(bug_report))
 }
 

@@ -23,7 +23,6 @@ mod doctor;
 mod exposition;
 mod input;
 mod openapi;
-mod owner;
 mod problem;
 mod registry;
 mod routes;

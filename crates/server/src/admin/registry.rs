@@ -20,6 +20,7 @@ struct Rule {
     /// The level that `GET` and `HEAD` need.
     read_level: Level,
     is_search: bool,
+    is_for_outages: bool,
 }
 
 /// Routes that are registered together with their access rules.
@@ -35,13 +36,19 @@ impl Routes {
 
     /// Adds the handlers of one path. Reading it needs `read_level`.
     pub(super) fn route(self, read_level: Level, handlers: UtoipaMethodRouter<SharedBackend>) -> Routes {
-        self.insert(Rule { read_level, is_search: false }, handlers)
+        self.insert(Rule { read_level, is_search: false, is_for_outages: false }, handlers)
     }
 
     /// Like [`Routes::route`], for a path without parameters that looks up keys or clients. Pages of other origins
     /// cannot request it.
     pub(super) fn search(self, read_level: Level, handlers: UtoipaMethodRouter<SharedBackend>) -> Routes {
-        self.insert(Rule { read_level, is_search: true }, handlers)
+        self.insert(Rule { read_level, is_search: true, is_for_outages: false }, handlers)
+    }
+
+    /// Marks the paths so far as those that an operator needs without a quorum. The last known users may use them.
+    pub(super) fn for_outages(mut self) -> Routes {
+        self.rules.values_mut().for_each(|rule| rule.is_for_outages = true);
+        self
     }
 
     pub(super) fn merge(mut self, other: Routes) -> Routes {
@@ -77,6 +84,11 @@ pub(super) fn required_level(method: &Method, path: &str, metrics_open: bool) ->
 /// Whether a path was registered with [`Routes::search`].
 pub(super) fn is_search(path: &str) -> bool {
     RULES.get(path).is_some_and(|rule| rule.is_search)
+}
+
+/// Whether a path was marked with [`Routes::for_outages`].
+pub(super) fn is_for_outages(path: &str) -> bool {
+    RULES.get(path).is_some_and(|rule| rule.is_for_outages)
 }
 
 /// Whether the read-only token is enough for `GET path`. The path may have a query.

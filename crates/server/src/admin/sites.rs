@@ -14,10 +14,11 @@ use super::schema::{Nodes, Object};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
-        .route(Level::Admin, routes!(switch_over))
         .route(Level::Status, routes!(take_over_status, take_over, abort_take_over))
         .route(Level::Admin, routes!(stranded_writes))
         .route(Level::Admin, routes!(rejoin))
+        .for_outages()
+        .route(Level::Admin, routes!(switch_over))
 }
 
 /// Make exactly these members the voters, in one joint-consensus change. The other voters become learners. The new

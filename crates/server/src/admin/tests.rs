@@ -13,13 +13,13 @@ use futures_util::future::BoxFuture;
 use quorate_commands::Users;
 use quorate_engine::admin::{Call, Done, NodeReport, Refusal, RefusalKind};
 use quorate_engine::{Node, NotReady};
+use quorate_service::{LocalConnection, Owner};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
-use super::owner::{Connection, Owner};
 use super::{
     AdminBackend, AdminOptions, Limits, LocalNode, PROBLEM_JSON, Problem, ProblemKind, StatusResponse,
     router, run,
@@ -84,7 +84,7 @@ impl AdminBackend for Fake {
     fn ready(&self) -> Result<(), NotReady> {
         if self.unhealthy { Err(NotReady::Starting("catching up".into())) } else { Ok(()) }
     }
-    fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>> {
+    fn users(&self, _must_be_current: bool) -> BoxFuture<'_, Result<Users, Refusal>> {
         let starting = Refusal { kind: RefusalKind::Unavailable, detail: "starting".into() };
         async { self.users.clone().ok_or(starting) }.boxed()
     }
@@ -188,7 +188,7 @@ async fn send(api: &Router, line: &str, headers: &[&str], body: &str) -> TestRes
 /// The same, over a connection of this local user.
 async fn send_as(api: &Router, owner: Owner, line: &str, headers: &[&str], body: &str) -> TestResponse {
     let (method, path) = line.split_once(' ').expect("METHOD path");
-    let mut request = Request::builder().method(method).uri(path).extension(Connection::owned_by(owner));
+    let mut request = Request::builder().method(method).uri(path).extension(LocalConnection::owned_by(owner));
     if !body.is_empty() && !headers.iter().any(|h| h.to_lowercase().starts_with("content-type")) {
         request = request.header("content-type", "application/json");
     }

@@ -25,6 +25,7 @@ pub(super) fn routes() -> Routes {
     Routes::new()
         .route(Level::Admin, routes!(log_range))
         .route(Level::Admin, routes!(log_entries))
+        .for_outages()
         .route(Level::Admin, routes!(restore_keys).layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX)))
 }
 

@@ -299,7 +299,7 @@ async fn a_search_that_panics_can_be_started_again() {
 
     impl Source for Faulty {
         fn catch_up(&self) -> BoxFuture<'_, Result<Millis, Failure>> {
-            self.0.catch_up()
+            Source::catch_up(&*self.0)
         }
 
         fn read(&self, reader: &mut dyn FnMut(&Keyspace)) {

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use quorate_commands::{Args, DEFAULT_USER, Error, User, glob};
+use quorate_commands::{Args, Credential, DEFAULT_USER, Error, User, glob};
 use quorate_engine::metrics::SentinelFailure;
 use quorate_engine::session::hello::{self, BAD_NAME, NO_PASSWORD_SET, WRONG_PASSWORD};
-use quorate_engine::session::{ServerContext, Tunables};
+use quorate_engine::session::{Identity, ServerContext, Tunables};
 use quorate_resp::{Protocol, Reply};
 
 use super::events::Event;
@@ -68,8 +68,9 @@ pub(super) struct Client {
     protocol: Protocol,
     /// The error for logins while the node's users may be stale.
     pub(super) login_error: Option<&'static str>,
-    /// The name of the user that it has authenticated as.
-    user: Option<Bytes>,
+    /// Whether the node's users have caught up since the current request arrived.
+    pub(super) has_current_users: bool,
+    login: Option<Identity>,
     /// Its latest failure, until it is counted.
     failure: Option<SentinelFailure>,
     /// The number of its failed logins and lookups.
@@ -87,7 +88,8 @@ impl Client {
             peer,
             protocol: Protocol::Resp2,
             login_error: None,
-            user: None,
+            has_current_users: false,
+            login: None,
             failure: None,
             failures: 0,
             has_found_master: false,
@@ -105,9 +107,28 @@ impl Client {
         self.shared.requires_password && !tunables.default_is_open && self.user(tunables).is_none()
     }
 
-    /// Returns the authenticated user, if it still exists and is enabled.
+    /// Returns whether a request is a login or a failover, or would be rejected for want of a login.
+    pub(super) fn needs_current_users(&self, args: Args<'_>, tunables: &Tunables) -> bool {
+        args.is(0, "auth")
+            || args.is(0, "hello") && (2..args.len()).any(|at| args.is(at, "auth"))
+            || args.is(0, "sentinel") && args.is(1, "failover")
+            || self.must_authenticate(tunables)
+    }
+
+    /// Returns whether its login was accepted by users that may have been outdated.
+    pub(super) fn has_pending_login(&self) -> bool {
+        self.login.as_ref().is_some_and(|login| login.credential != Credential::Confirmed)
+    }
+
+    /// Decides a pending login, by users that have caught up since.
+    pub(super) fn confirm_login(&mut self, tunables: &Tunables) {
+        let valid = self.login.take().filter(|login| login.user_in(&tunables.users).is_ok());
+        self.login = valid.map(|login| Identity { credential: Credential::Confirmed, ..login });
+    }
+
+    /// Returns the authenticated user, if its login is still valid and it is enabled.
     fn user<'t>(&self, tunables: &'t Tunables) -> Option<&'t User> {
-        let user = tunables.users.get(self.user.as_ref()?)?;
+        let user = self.login.as_ref()?.user_in(&tunables.users).ok()?;
         Some(&**user).filter(|user| user.is_enabled())
     }
 
@@ -238,7 +259,9 @@ impl Client {
                 reply.array(self.shared.names().len());
                 self.shared.names().iter().for_each(|name| reply.bulk(name.as_bytes()));
             }
-            "acl" if args.is(1, "whoami") => reply.bulk(self.user.as_deref().unwrap_or(DEFAULT_USER)),
+            "acl" if args.is(1, "whoami") => {
+                reply.bulk(self.login.as_ref().map_or(DEFAULT_USER, |login| login.user.name()))
+            }
             "acl" => {
                 return Err(Error::text("ERR ACL is not available on the Sentinel port; use the Redis port"));
             }
@@ -358,11 +381,12 @@ impl Client {
 
     fn authenticate(&mut self, user: &[u8], password: &[u8], tunables: &Tunables) -> Result<(), Error> {
         self.check_users_current()?;
-        let Some(user) = tunables.users.authenticate(user, password) else {
+        let Some(login) = Identity::authenticate(&tunables.users, user, password, self.has_current_users)
+        else {
             self.note_failure(SentinelFailure::Login);
             return Err(Error::text(WRONG_PASSWORD));
         };
-        self.user = Some(user.name().clone());
+        self.login = Some(login);
         Ok(())
     }
 
@@ -400,7 +424,7 @@ impl Client {
     fn reset(&mut self, reply: &mut Reply) {
         self.channels.clear();
         self.patterns.clear();
-        self.user = None;
+        self.login = None;
         self.set_protocol(Protocol::Resp2);
         self.peer.set_names(|names| names.name.clear());
         reply.set_protocol(Protocol::Resp2);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate_commands::Args;
-use quorate_engine::session::Backend;
+use quorate_engine::session::{Backend, Caller, ReadMode};
 use quorate_resp::{Decoder, Limits, Protocol, Reply};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::broadcast::Receiver;
@@ -49,6 +49,7 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
     loop {
         let unauthenticated =
             connection.client.must_authenticate(&connection.facade.backend.context().tunables());
+        let backend = Arc::clone(&connection.facade.backend);
         let event = tokio::select! {
             biased;
             () = stop.cancelled() => Wakeup::Stop,
@@ -56,11 +57,16 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
             read = stream.read_buf(for_read(&mut connection.input)) => Wakeup::Read(read),
             event = connection.events.recv() => Wakeup::Event(event),
             () = tokio::time::sleep_until(connection.login_deadline), if unauthenticated => return,
+            true = catch_up(&*backend), if connection.client.has_pending_login() => Wakeup::CaughtUp,
         };
         let is_open = match event {
-            Wakeup::Read(Ok(1..)) | Wakeup::Written => connection.process_input(),
+            Wakeup::Read(Ok(1..)) | Wakeup::Written => connection.process_input().await,
             Wakeup::Read(_) => false,
             Wakeup::Event(event) => connection.take_event(event),
+            Wakeup::CaughtUp => {
+                connection.client.confirm_login(&backend.context().tunables());
+                true
+            }
             Wakeup::Stop => connection.take_last_events(),
         };
         let output = connection.reply.take();
@@ -85,6 +91,10 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
     }
 }
 
+async fn catch_up(backend: &impl Backend) -> bool {
+    backend.catch_up(ReadMode::Index, Caller::Remote).await
+}
+
 fn for_read(input: &mut BytesMut) -> &mut BytesMut {
     input.reserve(READ_BYTES);
     input
@@ -95,6 +105,8 @@ enum Wakeup {
     Written,
     Read(io::Result<usize>),
     Event(Result<Event, RecvError>),
+    /// The node has caught up since the client's login.
+    CaughtUp,
     Stop,
 }
 
@@ -126,8 +138,10 @@ impl<B: Backend> Connection<B> {
     }
 
     /// Executes buffered requests until the replies reach their limit. Returns false if the connection must close.
-    fn process_input(&mut self) -> bool {
+    async fn process_input(&mut self) -> bool {
         self.has_backlog = false;
+        // One attempt serves all requests that have arrived.
+        let mut has_caught_up = None;
         while !self.has_backlog {
             match self.decoder.decode(&mut self.input) {
                 Ok(Some(request)) => {
@@ -135,6 +149,13 @@ impl<B: Backend> Connection<B> {
                     if Args::new(&args).is_http() {
                         return false;
                     }
+                    let backend = &*self.facade.backend;
+                    if has_caught_up.is_none()
+                        && self.client.needs_current_users(Args::new(&args), &backend.context().tunables())
+                    {
+                        has_caught_up = Some(catch_up(backend).await);
+                    }
+                    self.client.has_current_users = has_caught_up == Some(true);
                     // Check admission before reading the users: once the node has caught up, they are current.
                     self.client.login_error = self.facade.backend.admission().refusal();
                     let tunables = self.facade.backend.context().tunables();
@@ -165,6 +186,13 @@ impl<B: Backend> Connection<B> {
     /// Delivers an event. Returns false if the connection must close.
     fn take_event(&mut self, event: Result<Event, RecvError>) -> bool {
         match event {
+            // Its login has ended.
+            Ok(_)
+                if self.client.is_subscribed()
+                    && self.client.must_authenticate(&self.facade.backend.context().tunables()) =>
+            {
+                false
+            }
             Ok(event) => {
                 self.client.deliver(&event, &mut self.reply);
                 // A subscriber learns that the master is down, and must then get its events from another Sentinel.
@@ -219,7 +247,7 @@ mod tests {
         connection.input.extend_from_slice(&b"CLIENT LIST\r\n".repeat(sent));
         let mut replied = 0;
         loop {
-            assert!(connection.process_input());
+            assert!(connection.process_input().await);
             let replies = connection.reply.take();
             assert!(replies.len() < 2 * REPLIES_BYTES, "{} bytes at once", replies.len());
             replied += replies.windows(4).filter(|bytes| bytes == b" id=" || bytes == b"\nid=").count();

@@ -146,7 +146,7 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &str, content: &[u8]) -> io::Result<Box<dyn LockGuard>> {
         if private::is_open_to_others(&self.root) {
-            let directory = self.root.display();
+            let directory = quorate_settings::shell_word(&self.root);
             tracing::warn!("other users can read the data directory; run: chmod -R go= {directory}");
         }
         let mut file = private::file_options()

@@ -25,10 +25,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::history::SharedRecord;
 use crate::invariants::beliefs;
-use crate::pipelines;
 use crate::port::CLIENT_PORT;
 use crate::sim::sockets::{Reader, Stream, Writer};
 use crate::world::{Seeds, between};
+use crate::{logins, pipelines};
 
 /// The number of the clients' host.
 pub(crate) const HOST: u32 = crate::sim::network::CLIENTS_HOST;
@@ -63,6 +63,8 @@ pub(crate) struct Clients {
     pub(crate) wake: Notify,
     /// Whether some clients use `CLIENT READMODE LEASE`.
     pub(crate) has_leases: bool,
+    /// Whether the cluster has the feature level at which it judges requests at their position.
+    pub(crate) judges_requests: AtomicBool,
     pub(crate) next_client: AtomicU32,
     pub(crate) next_connection: AtomicU32,
     /// The nodes to start probing.
@@ -111,6 +113,9 @@ pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>, keeps_writes
     }
     load.running.fetch_add(1, Ordering::Relaxed);
     tokio::spawn(pipelines::run(Arc::clone(&load)));
+    if keeps_writes {
+        tokio::spawn(logins::run(Arc::clone(&load)));
+    }
     while !load.start_final_reads.load(Ordering::Relaxed) {
         sleep(Duration::from_millis(20)).await;
         let nodes = std::mem::take(&mut *load.to_probe.lock());
@@ -243,7 +248,7 @@ impl From<Stream> for SimConnection {
 
 impl SimConnection {
     /// Sends a request, and returns whether it succeeds in time.
-    async fn succeeds(&mut self, request: &[&str]) -> bool {
+    pub(crate) async fn succeeds(&mut self, request: &[&str]) -> bool {
         let reply = async {
             self.send(&[request]).await?;
             self.reply().await

@@ -23,6 +23,7 @@ mod history;
 mod host;
 mod invariants;
 mod liveness;
+mod logins;
 mod memory;
 mod mutations;
 mod openings;

@@ -185,6 +185,7 @@ impl Run {
             is_quiet: Default::default(),
             wake: Default::default(),
             has_leases: seeds.below(2) == 0,
+            judges_requests: Default::default(),
             next_client: Default::default(),
             next_connection: Default::default(),
             to_probe: Default::default(),
@@ -456,6 +457,9 @@ impl Run {
         }
         if self.steps.is_multiple_of(16) {
             self.check_failures()?;
+            if self.nodes().any(|(_, node)| node.context().tunables().users.version() > 0) {
+                self.load.judges_requests.store(true, Ordering::Relaxed);
+            }
             self.hosts.iter().try_for_each(|(number, host)| host.readiness.check(*number))?;
             for (number, host) in &mut self.hosts {
                 let passed = if self.sim.is_paused(*number) { Duration::ZERO } else { TICK * 16 };

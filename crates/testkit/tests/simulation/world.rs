@@ -162,7 +162,7 @@ impl Listener for sockets::Listener {
 }
 
 fn connection(sockets::Stream { reader, writer, peer }: sockets::Stream) -> Connection {
-    Connection { reader: Box::new(reader), writer: Box::new(writer), peer }
+    Connection { reader: Box::new(reader), writer: Box::new(writer), peer, socket: None }
 }
 
 /// Returns a random time between two bounds in milliseconds.

@@ -14,6 +14,7 @@ use quorate_mutations::Mutation;
 use quorate_resp::{Protocol, Reply};
 
 use super::{Author, Notification, Tracking};
+use crate::clients::identity::Identity;
 use crate::clients::memory::SharedPush;
 use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::ConnectedClient;
@@ -47,12 +48,13 @@ impl Subscribers {
         self.users = users;
     }
 
-    /// Returns whether `user` has lost its access to one of these names.
-    pub(crate) fn is_forbidden(&self, user: &User, kind: SubscriptionKind, names: &[Bytes]) -> bool {
-        let is_pattern = kind == SubscriptionKind::Pattern;
-        self.users
-            .get(user.name())
-            .is_some_and(|now| !names.iter().all(|name| now.may_listen(name, is_pattern)))
+    /// Returns whether a login has ended, or has lost its access to one of these names.
+    pub(crate) fn is_forbidden(&self, identity: &Identity, kind: SubscriptionKind, names: &[Bytes]) -> bool {
+        let may_listen = |user: &Arc<User>| {
+            names.iter().all(|name| user.may_listen(name, kind == SubscriptionKind::Pattern))
+        };
+        // The session can see a change a moment before this table does, and the change then checks the subscription.
+        identity.version <= self.users.version() && !identity.user_in(&self.users).is_ok_and(may_listen)
     }
 
     /// Adds or removes subscriptions that a connection has logged, and pushes the confirmation to it.

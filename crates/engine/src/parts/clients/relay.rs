@@ -19,7 +19,7 @@ use super::Clients;
 use crate::clients::notifications::outbox::Outgoing;
 use crate::clients::notifications::tracking::redirect_broke;
 use crate::membership::rules;
-use crate::session::{OutputLimits, remote_clients};
+use crate::session::{OutputLimits, PeerReplies, remote_clients};
 
 /// How long a send is retried.
 const SEND_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,12 +29,17 @@ const MONITOR_ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Clients {
     /// See [`Backend::query_other_nodes`](crate::session::Backend::query_other_nodes).
-    pub(crate) async fn query_other_nodes(&self, client: Option<u64>, request: Bytes) -> i64 {
+    pub(crate) async fn query_other_nodes(&self, client: Option<u64>, request: Bytes) -> PeerReplies {
         let number = client.and_then(|id| self.context.clients.remote_node_of(id));
         let is_target = |node: &NodeId| number.is_none_or(|number| rules::number_of(*node) == number);
         let others = self.reachable_peers().into_iter().filter(is_target);
         let replies = others.map(|node| self.peers.client_ops(node, request.clone()));
-        join_all(replies).await.into_iter().flatten().flatten().sum()
+        let replies = Vec::from_iter(join_all(replies).await.into_iter().flatten());
+        let members =
+            self.replication.get().map(|replication| replication.raft().members().nodes).unwrap_or_default();
+        let asked = members.keys().filter(|node| is_target(node)).count()
+            - usize::from(number.is_none() && !members.is_empty());
+        PeerReplies { is_partial: replies.len() < asked, sum: replies.into_iter().flatten().sum() }
     }
 
     /// Returns the `CLIENT LIST` lines of the other nodes. Nodes that time out are omitted.

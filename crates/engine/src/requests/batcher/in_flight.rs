@@ -10,12 +10,15 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use quorate_commands::State;
 use quorate_machine::log::batch::{BatchBuilder, Origin};
 use quorate_mutations::Mutation;
 use quorate_resp::Request;
 use tokio::time::Instant;
 
 use super::{Failure, LateWrites, PendingGroup, TIMED_OUT, fail};
+use crate::clients::identity::Identity;
+use crate::requests::group::RequestGroup;
 
 #[derive(Debug)]
 pub(super) struct InFlightBatch {
@@ -46,10 +49,17 @@ impl InFlightBatch {
     }
 
     /// Serialises a copy without the abandoned groups. Also returns whether it holds a command, and so needs a deadline.
-    pub(super) fn copy(&mut self, origin: Origin, now: Instant, late: &LateWrites) -> (BytesMut, bool) {
+    pub(super) fn copy(
+        &mut self,
+        origin: Origin,
+        level: u32,
+        now: Instant,
+        late: &LateWrites,
+    ) -> (BytesMut, bool) {
         // Allocate the full size at once: spare capacity from growing would stay in the log's memory.
         let mut batch = BatchBuilder::with_capacity(self.bytes + 64);
-        let (mut left_out, mut has_command) = (Vec::new(), false);
+        let (mut left_out, mut has_command, mut principal) = (Vec::new(), false, None);
+        let names_principals = level >= State::JUDGED_REQUESTS && !Mutation::UnjudgedWrite.is_on();
         for pending in self.groups.iter_mut().filter(|pending| pending.missing_from.is_none()) {
             // A younger group was checked for its age when it was queued.
             let is_young = pending.arrival.is_recent(now);
@@ -59,8 +69,16 @@ impl InFlightBatch {
                 left_out.push((pending, why));
                 continue;
             }
-            pending.group.slots.iter().for_each(|slot| slot.encode(&mut batch));
-            has_command |= pending.group.slots.iter().any(|slot| slot.command().is_some());
+            let RequestGroup { identity, slots, .. } = &pending.group;
+            let own = identity.as_deref().filter(|_| names_principals).map(Identity::principal);
+            if mem::replace(&mut principal, own) != own {
+                batch.set_principal(own);
+            }
+            let user = identity.as_deref().filter(|own| !names_principals && !own.user.is_unrestricted());
+            slots
+                .iter()
+                .for_each(|slot| slot.encode(&mut batch, level, user.map(|own| &own.user.name()[..])));
+            has_command |= slots.iter().any(|slot| slot.command().is_some());
         }
         if let Some(acks) = &self.acks {
             batch.push_internal(acks.args());

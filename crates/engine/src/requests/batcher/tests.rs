@@ -66,7 +66,7 @@ fn group(bytes: usize) -> RequestGroup {
     let style = Style { protocol: Protocol::Resp2, silent: false };
     let value = vec![b'x'; bytes];
     let request = Request::from_args([&b"SET"[..], b"key", &value]);
-    vec![Slot::Write { db: DbIndex::default(), command, request, style, caller: None }].into()
+    vec![Slot::Write { db: DbIndex::default(), command, request, style }].into()
 }
 
 type Task = tokio::task::JoinHandle<Result<Bytes, Failure>>;

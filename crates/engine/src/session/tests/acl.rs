@@ -269,3 +269,53 @@ async fn hashed_passwords_work_and_errors_quote_them_as_typed() {
     ];
     check(&mut conn, &cases).await;
 }
+
+/// Returns the replies to a pipeline that was admitted while a change of users was on its way through the log.
+async fn behind(change: &str, conn: &mut TestClient, pipeline: &str) -> String {
+    let node = conn.backend();
+    let mut admin = TestClient::to(&node);
+    let (_, groups) = node.rounds();
+    node.hold();
+    let release = async {
+        while node.rounds().1 < groups + 2 {
+            tokio::task::yield_now().await;
+        }
+        node.release();
+    };
+    tokio::join!(biased; admin.run(change), conn.run(pipeline), release).1
+}
+
+#[tokio::test]
+async fn each_request_of_a_group_is_judged_at_its_position() {
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let exec_abort =
+        format!("+OK|+QUEUED|+QUEUED|-EXECABORT Transaction discarded because of: {}", &NO_KEY[1..]);
+    for (pipeline, expected) in [
+        ("SET a 1\nSET b 1\nGET b\nGET a", format!("+OK|{NO_KEY}{NO_KEY}$1|1|")),
+        ("MULTI\nSET a 2\nSET b 2\nEXEC", exec_abort),
+        ("BLPOP b 0", NO_KEY.to_owned()),
+    ] {
+        let mut conn = user(&node, "ann", "allkeys +@all").await;
+        assert_eq!(behind("ACL SETUSER ann resetkeys ~a", &mut conn, pipeline).await, expected);
+        check(&mut conn, &[("GET a", "$1|1|")]).await;
+    }
+    assert_eq!(node.context().denials.counts()[2], 4, "they are in the ACL log");
+
+    // The user had all permissions when the script was admitted.
+    let mut conn = user(&node, "bob", "~* &* +@all").await;
+    let reply = behind("ACL SETUSER bob -set", &mut conn, "EVAL return(redis.call('SET','b','3')) 0").await;
+    assert!(reply.contains("no permissions to run the 'set' command"), "{reply}");
+
+    behind("ACL DELUSER bob", &mut conn, "LPUSH b 4").await;
+    assert!(conn.closed && conn.session.client().is_killed());
+    check(&mut TestClient::to(&node), &[("EXISTS b", ":0|")]).await;
+}
+
+#[tokio::test]
+async fn an_element_that_is_popped_after_the_permission_is_lost_goes_back() {
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut conn, mut admin) = (user(&node, "ann", "~* +@all").await, TestClient::to(&node));
+    let revoke = admin.run("MULTI\nACL SETUSER ann resetkeys\nRPUSH jobs secret\nEXEC");
+    assert_eq!(tokio::join!(biased; conn.run("BLPOP jobs 0"), revoke).0, NO_KEY);
+    check(&mut admin, &[("LRANGE jobs 0 -1", "*1|$6|secret|")]).await;
+}

@@ -1,7 +1,7 @@
 //! Encoding and decoding of the requests in a batch. [`super`] documents the layout.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use quorate_commands::{Args, Command, Ticket, Unblock, resolve};
+use quorate_commands::{Args, Command, Credential, PasswordHash, Principal, Ticket, Unblock, resolve};
 use quorate_keyspace::{DbIndex, Millis, Version};
 use smallvec::SmallVec;
 
@@ -15,6 +15,10 @@ const FLAGS_REBLOCK: u8 = 2;
 const FLAGS_UNBLOCK: u8 = 4;
 const FLAGS_INTERNAL: u8 = 8;
 const FLAGS_AS_USER: u8 = 16;
+const FLAGS_PRINCIPAL: u8 = 32;
+const CONFIRMED: u8 = 0;
+const PASSWORD: u8 = 1;
+const ANONYMOUS: u8 = 2;
 
 /// A watched key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +48,26 @@ impl BatchBuilder {
         BatchBuilder { buffer, requests: 0 }
     }
 
-    /// Adds a client's request. `user` is set if its permissions are restricted.
+    /// Names the login of the items that follow, of which there must be one. `None`, as at the start of a batch, exempts
+    /// them from ACLs. Needs [`quorate_commands::State::JUDGED_REQUESTS`].
+    pub fn set_principal(&mut self, principal: Option<Principal<'_>>) {
+        let start = self.begin_request(DbIndex::ZERO, FLAGS_PRINCIPAL);
+        if let Some(Principal { name, version, credential }) = principal {
+            self.buffer.put_u64_le(version);
+            match credential {
+                Credential::Confirmed => self.buffer.put_u8(CONFIRMED),
+                Credential::Anonymous => self.buffer.put_u8(ANONYMOUS),
+                Credential::Password(PasswordHash(hash)) => {
+                    self.buffer.put_u8(PASSWORD);
+                    self.buffer.put_slice(&hash);
+                }
+            }
+            self.buffer.put_slice(name);
+        }
+        self.end_request(start);
+    }
+
+    /// Adds a client's request. `user` is set only in a batch without principals, if its permissions are restricted.
     pub fn push<'a>(
         &mut self,
         db: DbIndex,
@@ -180,7 +203,7 @@ pub struct BatchRequest<'a> {
     pub args: RequestArgs<'a>,
     /// The command that they name. `None` if the request fails to resolve, which it does on every node.
     pub command: Option<&'static Command>,
-    /// The calling user, if it is restricted and the command checks permissions at apply.
+    /// In a batch without principals: the calling user, if it is restricted and the command checks permissions at apply.
     pub user: Option<&'a [u8]>,
 }
 
@@ -251,6 +274,7 @@ pub struct Requests<'a> {
     pub(super) data: &'a [u8],
     pub(super) position: usize,
     pub(super) left: u32,
+    pub(super) principal: Option<Principal<'a>>,
 }
 
 impl<'a> Requests<'a> {
@@ -263,6 +287,11 @@ impl<'a> Requests<'a> {
         self.left as usize
     }
 
+    /// Returns the login of the last item.
+    pub fn principal(&self) -> Option<Principal<'a>> {
+        self.principal
+    }
+
     /// Drops all but the first `count` items.
     pub fn truncate(&mut self, count: u32) {
         let mut rest = self.clone();
@@ -273,14 +302,29 @@ impl<'a> Requests<'a> {
 
     fn read(&mut self) -> Option<BatchItem<'a>> {
         let mut rest = self.data.get(self.position..)?;
-        let item = read_item(&mut rest)?;
+        let mut frame = read_frame(&mut rest)?;
+        if let (_, FLAGS_PRINCIPAL, body) = frame {
+            self.principal = if body.is_empty() { None } else { Some(read_principal(body)?) };
+            frame = read_frame(&mut rest)?;
+        }
+        let item = read_item(frame)?;
         self.position = self.data.len() - rest.len();
         Some(item)
     }
 }
 
-fn read_item<'a>(from: &mut &'a [u8]) -> Option<BatchItem<'a>> {
-    let (db, flags, mut body) = read_frame(from)?;
+fn read_principal(mut body: &[u8]) -> Option<Principal<'_>> {
+    let version = u64_at(take(&mut body, 8)?, 0);
+    let credential = match *take(&mut body, 1)? {
+        [CONFIRMED] => Credential::Confirmed,
+        [PASSWORD] => Credential::Password(PasswordHash(take(&mut body, 32)?.try_into().ok()?)),
+        [ANONYMOUS] => Credential::Anonymous,
+        _ => return None,
+    };
+    Some(Principal { name: body, version, credential })
+}
+
+fn read_item((db, flags, mut body): (DbIndex, u8, &[u8])) -> Option<BatchItem<'_>> {
     match flags {
         FLAGS_INTERNAL => return read_args(body).map(BatchItem::Internal),
         FLAGS_TRANSACTION => {}

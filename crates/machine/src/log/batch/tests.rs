@@ -141,3 +141,26 @@ fn corrupt_bytes_are_errors_and_never_panic() {
     }
     assert_matches!(set_timestamp(&mut [9; 48], TIMESTAMP), Err(DecodeError::Version(9)));
 }
+
+#[test]
+fn a_principal_holds_until_the_next_and_is_no_item() {
+    use quorate_commands::{Credential, PasswordHash, Principal};
+    let credentials =
+        [Credential::Confirmed, Credential::Password(PasswordHash::of(b"p")), Credential::Anonymous];
+    let principals = credentials.map(|credential| Some(Principal { name: b"ann", version: 9, credential }));
+    let (mut builder, mut expected) = (BatchBuilder::with_capacity(0), vec![None]);
+    let push = |builder: &mut BatchBuilder| builder.push(DbIndex::ZERO, None, [&b"PING"[..]].into_iter());
+    push(&mut builder);
+    for principal in principals.into_iter().chain([None]) {
+        builder.set_principal(principal);
+        push(&mut builder);
+        push(&mut builder);
+        expected.extend([principal; 2]);
+    }
+    let data = builder.seal(ORIGIN, 1);
+    let Ok(EntryData::Batch { mut requests, .. }) = EntryData::decode(&data) else { panic!("it is a batch") };
+    assert_eq!(requests.remaining(), expected.len());
+    let found =
+        std::iter::from_fn(|| requests.next().map(|item| item.map(|_| requests.principal()).unwrap()));
+    assert_eq!(found.collect::<Vec<_>>(), expected);
+}

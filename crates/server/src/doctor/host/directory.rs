@@ -66,7 +66,7 @@ pub(super) async fn check(data_dir: &Path, facts: &mut NodeFacts) -> Vec<Finding
                     "The log or the snapshots in {} are open to other users",
                     data_dir.display()
                 ))
-                .remedy(format!("Run: chmod -R go= {}", data_dir.display())),
+                .remedy(format!("Run: chmod -R go= {}", quorate_settings::shell_word(data_dir))),
         );
     }
     findings

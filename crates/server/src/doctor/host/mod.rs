@@ -126,7 +126,7 @@ fn secret_files(options: &ServeOptions) -> Vec<Finding> {
                     format!("Every local user can read `{name}`."),
                 )
                 .evidence(format!("{} is world-readable", path.display()))
-                .remedy(format!("Run: chmod o-r {}", path.display())),
+                .remedy(format!("Run: chmod o-r {}", quorate_settings::shell_word(path))),
             );
         }
     }

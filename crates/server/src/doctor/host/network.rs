@@ -21,7 +21,7 @@ use crate::doctor::observer::{failed_lookup, slow_lookup};
 use crate::doctor::report::{Finding, Severity};
 use crate::doctor::rules::{self, text};
 use crate::doctor::table::{Kind, LOOKUP_TIMEOUT};
-use crate::{ServeOptions, multi_listener, tcp_table};
+use crate::{ServeOptions, multi_listener};
 
 /// How long the check waits for a name, and for a connection.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,7 +57,8 @@ pub(super) fn ports_of(pid: u32) -> Option<Vec<u16>> {
     let files: Vec<_> = descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok()).collect();
     let is_own =
         |inode: u64| files.iter().any(|file| file.as_os_str() == format!("socket:[{inode}]").as_str());
-    let listening = tcp_table::sockets().filter(|row| row.state == TcpState::Listen && is_own(row.inode));
+    let listening =
+        quorate_service::tcp_sockets().filter(|row| row.state == TcpState::Listen && is_own(row.inode));
     let ports = Vec::from_iter(listening.map(|row| row.local_address.port()));
     // Every node has a peer port, so a process without any is in another namespace.
     (!ports.is_empty()).then_some(ports)

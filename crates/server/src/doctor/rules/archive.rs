@@ -32,7 +32,7 @@ fn ahead(status: &ArchiveStatus) -> Option<Finding> {
     let earlier = earlier.iter().map(|ArchiveBranch { cluster, .. }| {
         format!(" Decide on {cluster} first: it has other lost writes, which that restore leaves out and does not report.")
     });
-    let location = status.location.as_deref().unwrap_or_default();
+    let location = quorate_settings::shell_word(status.location.as_deref().unwrap_or_default());
     let branches = status.rolled_back.iter().map(|ArchiveBranch { cluster, last }| {
         format!(
             "The archive keeps them as cluster {cluster}, up to {} (entry {})",

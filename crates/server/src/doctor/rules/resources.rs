@@ -282,7 +282,7 @@ fn clock_skew(facts: &Facts) -> Vec<Finding> {
         );
         // A cluster from a backup file would be a stranger in its archive.
         let reset = match super::archive::status(facts).and_then(|(status, _)| status.location.as_ref()) {
-            Some(archive) => format!("and restore the cluster with `quorate restore {archive} --reset-time`"),
+            Some(archive) => format!("and restore the cluster with `quorate restore {} --reset-time`", quorate_settings::shell_word(archive)),
             None => "run `quorate backup FILE`, and restore the cluster with `quorate restore FILE --stage --reset-time`"
                 .to_owned(),
         };

@@ -93,6 +93,7 @@ fn subject(operation: &Operation) -> &str {
         | Action::Announce { channel, .. }
         | Action::Subscribe { channel }
         | Action::Receive { channel } => channel,
+        Action::ChangeUser { user, .. } | Action::LogIn { user, .. } | Action::Access { user, .. } => user,
         _ => "transactions",
     }
 }

@@ -23,7 +23,8 @@ async fn write_as(batcher: &Arc<Batcher>, client: &Arc<ConnectedClient>) -> Task
 
 async fn submit(batcher: &Arc<Batcher>, client: &Arc<ConnectedClient>, slots: Vec<Slot>) -> Task {
     client.presence.note_requests();
-    let (batcher, group) = (batcher.clone(), RequestGroup::of(client.clone(), slots));
+    let (batcher, group) =
+        (batcher.clone(), RequestGroup { client: Some(client.clone()), identity: None, slots });
     let task = tokio::spawn(async move { batcher.write(group).await });
     // Lets the task run until it waits.
     tokio::time::sleep(2 * DEPARTURE_TIMEOUT).await;

@@ -1,4 +1,4 @@
-//! Peer credentials of a loopback TCP connection: the local user that owns the client's socket.
+//! Peer credentials of a loopback TCP connection: the local user that owns the socket at its other end.
 //!
 //! TCP has no `SO_PEERCRED`, so the owner comes from the kernel's socket tables in `/proc`. Netlink would be faster, but
 //! the systemd unit does not allow that address family.
@@ -24,45 +24,53 @@ static SCANS: Semaphore = Semaphore::const_new(2);
 
 /// The local user at the other end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Owner {
+pub enum Owner {
     /// Root or the node's own user. Both can read the data directory anyway.
     Trusted(u32),
     /// Any other user.
     Other(u32),
-    /// The client is remote or gone, or the kernel does not identify it.
+    /// The other end is on another host or gone, or the kernel does not identify it.
     Unknown,
 }
 
-/// One accepted connection. Every request on it carries a copy as an extension.
+/// A TCP connection, whose other end may be on this host. Clones share the result of the lookup.
 #[derive(Debug, Clone)]
-pub(super) struct Connection {
-    pub(super) client: SocketAddr,
-    /// The address and inode of the accepted socket, if it is on loopback.
-    server: Option<(SocketAddr, u64)>,
+pub struct LocalConnection {
+    /// The address of the other end.
+    pub remote: SocketAddr,
+    /// The address and inode of this end, if it is on loopback.
+    local: Option<(SocketAddr, u64)>,
     owner: Arc<OnceCell<Owner>>,
 }
 
-impl Connection {
-    pub(super) fn new(stream: &TcpStream, client: SocketAddr) -> Connection {
+impl LocalConnection {
+    /// Describes a connection to `remote`.
+    pub fn new(stream: &TcpStream, remote: SocketAddr) -> LocalConnection {
         let address = stream.local_addr().ok().map(canonical).filter(|address| address.ip().is_loopback());
         let inode = rustix::fs::fstat(stream).ok().map(|stat| stat.st_ino);
-        Connection { client: canonical(client), server: address.zip(inode), owner: Arc::default() }
+        LocalConnection { remote: canonical(remote), local: address.zip(inode), owner: Arc::default() }
     }
 
-    #[cfg(test)]
-    pub(super) fn owned_by(owner: Owner) -> Connection {
-        let client = SocketAddr::from(([127, 0, 0, 1], 50_000));
-        Connection { client, server: None, owner: Arc::new(OnceCell::new_with(Some(owner))) }
+    /// Describes a connection whose owner is known, for tests.
+    pub fn owned_by(owner: Owner) -> LocalConnection {
+        let remote = SocketAddr::from(([127, 0, 0, 1], 50_000));
+        LocalConnection { remote, local: None, owner: Arc::new(OnceCell::new_with(Some(owner))) }
+    }
+
+    /// Returns whether the kernel shows the owners of sockets.
+    pub fn has_owners() -> bool {
+        tcp_table::is_readable()
     }
 
     /// Looks the owner up on first use. Health checks and metrics never pay for it.
-    pub(super) async fn owner(&self) -> Owner {
+    pub async fn owner(&self) -> Owner {
         let look_up = || async {
-            let Some((server, inode)) = self.server else { return Owner::Unknown };
-            let (client, permit) = (self.client, SCANS.acquire().await);
+            let Some((local, inode)) = self.local else { return Owner::Unknown };
+            let (remote, permit) = (self.remote, SCANS.acquire().await);
             let scan = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
-                let uid = (0..ATTEMPTS_MAX).find_map(|_| client_uid(sockets(), client, server, inode));
+                let uid = (0..ATTEMPTS_MAX)
+                    .find_map(|_| remote_uid(sockets([remote.port(), local.port()]), remote, local, inode));
                 let own = rustix::process::geteuid().as_raw();
                 uid.map_or(Owner::Unknown, |uid| classify(uid, own, unmapped_uid()))
             });
@@ -81,8 +89,8 @@ struct Socket {
     inode: u64,
 }
 
-fn sockets() -> impl Iterator<Item = Socket> {
-    tcp_table::sockets().map(|row| Socket {
+fn sockets(ports: [u16; 2]) -> impl Iterator<Item = Socket> {
+    tcp_table::sockets_with(&ports).map(|row| Socket {
         local: canonical(row.local_address),
         remote: canonical(row.remote_address),
         uid: row.uid,
@@ -90,21 +98,21 @@ fn sockets() -> impl Iterator<Item = Socket> {
     })
 }
 
-/// The uid of the socket at `client`, if it is connected to the accepted socket with this inode.
-fn client_uid(
+/// The uid of the socket at `remote`, if it is connected to the socket at `local` with this inode.
+fn remote_uid(
     sockets: impl Iterator<Item = Socket>,
-    client: SocketAddr,
-    server: SocketAddr,
+    remote: SocketAddr,
+    local: SocketAddr,
     inode: u64,
 ) -> Option<u32> {
     let (mut uid, mut is_connected) = (None, false);
     // A socket that its process has closed has no inode, and shows uid 0 whoever owned it.
     for socket in sockets.filter(|socket| socket.inode != 0) {
-        if (socket.local, socket.remote) == (client, server) {
+        if (socket.local, socket.remote) == (remote, local) {
             uid = Some(socket.uid);
         }
         // After a reset, another user's connection may reuse both addresses.
-        is_connected |= (socket.local, socket.remote, socket.inode) == (server, client, inode);
+        is_connected |= (socket.local, socket.remote, socket.inode) == (local, remote, inode);
         if is_connected && uid.is_some() {
             return uid;
         }
@@ -147,11 +155,11 @@ mod tests {
     use super::*;
 
     /// The client's socket, the accepted socket and its connection. `None` if the host lacks IPv6.
-    async fn connect(bind: &str, host: &str) -> Option<(TcpStream, TcpStream, Connection)> {
+    async fn connect(bind: &str, host: &str) -> Option<(TcpStream, TcpStream, LocalConnection)> {
         let listener = TcpListener::bind((bind, 0)).await.ok()?;
         let client = TcpStream::connect((host, listener.local_addr().expect("bound").port())).await.ok()?;
         let (accepted, from) = listener.accept().await.expect("a connection");
-        let connection = Connection::new(&accepted, from);
+        let connection = LocalConnection::new(&accepted, from);
         Some((client, accepted, connection))
     }
 
@@ -185,8 +193,8 @@ mod tests {
             Socket { local: client, remote: server, uid: 0, inode: 7 },
             Socket { local: server, remote: client, uid: 999, inode: 8 },
         ];
-        assert_eq!(client_uid(table.into_iter(), client, server, 8), Some(0));
-        assert_eq!(client_uid(table.into_iter(), client, server, 6), None);
+        assert_eq!(remote_uid(table.into_iter(), client, server, 8), Some(0));
+        assert_eq!(remote_uid(table.into_iter(), client, server, 6), None);
     }
 
     #[test]
