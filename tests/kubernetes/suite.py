@@ -97,7 +97,7 @@ def expect_no_restart(release, before):
 
 def install(suite):
     release, start = suite.release, time.time()
-    notes = release.apply("install", {"auth.secretsAsHooks": "true"})
+    notes = release.apply("install", {})
     release.wait_until_ready()
     suite.limit("ready after helm install", time.time() - start, 30)
     release.wait_for_members()

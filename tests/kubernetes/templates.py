@@ -88,6 +88,15 @@ class Chart(unittest.TestCase):
     def test_existing_secrets_replace_the_generated_ones(self):
         self.assertEqual([name for kind, name in render(EVERYTHING) if kind == "Secret"], [])
 
+    def test_no_value_puts_credentials_into_the_manifest(self) -> None:
+        for auth in ({}, {"secretsAsHooks": False}, {"password": "from-values"}):
+            objects = render({"auth": auth})
+            for name in ("quorate", "quorate-nodes"):
+                secret = objects["Secret", name]
+                self.assertEqual(secret["metadata"]["annotations"].get("helm.sh/hook"), "pre-install,pre-upgrade")
+                # `kubectl apply` cannot change the type of a running Secret.
+                self.assertEqual(secret["type"], "Opaque")
+
     def test_empty_lists_do_not_open_the_network_policy(self):
         policy = render({"networkPolicy": {"clients": [], "monitoring": []}})["NetworkPolicy", "quorate"]
         for rule in policy["spec"]["ingress"]:

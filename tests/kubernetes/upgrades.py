@@ -27,6 +27,7 @@ LARGER = "resources.limits.memory=2Gi"
 AT_RISK = "WARNING: This upgrade can lose the quorum"
 REPLACES = "Kubernetes replaces pods from the highest ordinal down"
 UNKNOWN = "this upgrade can lose the quorum"
+IS_HELM_4 = subprocess.check_output(["helm", "version", "--short"], text=True).startswith("v4")
 GET_PODS = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}
 KINDS = ["secrets", "configmaps", "services", "statefulsets", "poddisruptionbudgets", "networkpolicies"]
 RULES = [
@@ -35,7 +36,7 @@ RULES = [
     {"apiGroups": [""], "resources": ["secrets"], "verbs": ["list", "update"]},
 ]
 # Helm 4 watches the objects of hooks. Without this right, it fails only if the rejection arrives before the object.
-if subprocess.check_output(["helm", "version", "--short"], text=True).startswith("v4"):
+if IS_HELM_4:
     RULES.append({"apiGroups": [""], "resources": ["secrets"], "verbs": ["watch"]})
 
 
@@ -46,6 +47,8 @@ class Upgrades(unittest.TestCase):
         cls.last_chart = previous_chart(cls.work)
         # Its Secrets lack the policy that keeps them, and its selectors, which can never change, ignore aliases.
         cls.chart_030 = previous_chart(cls.work, "0.3.0")
+        # The last chart that has the credentials in its manifest.
+        cls.chart_070 = previous_chart(pathlib.Path(tempfile.mkdtemp(dir=cls.work)), "0.7.0")
         cls.api = ApiServer(cls.work)
         cls.addClassCleanup(cls.api.stop)
 
@@ -156,22 +159,94 @@ class Upgrades(unittest.TestCase):
             self.upgrade(LARGER)
             self.helm("uninstall", "quorate")
 
-    def test_a_release_of_the_last_chart_upgrades_and_rolls_back(self) -> None:
+    def rotate(self, suffix: str = "new") -> dict[str, str]:
+        """Changes every credential with kubectl, as the manual does. Returns them all."""
+        keys = {"quorate": ("password", "alternate-password"), "quorate-nodes": ("peer-secret", "admin-token")}
+        for secret, names in keys.items():
+            patch = json.dumps({"stringData": {name: f"{name}-{suffix}" for name in names}})
+            command = ["kubectl", "-n", self.namespace, "patch", "secret", secret, "--patch", patch]
+            subprocess.run(command, check=True, capture_output=True)
+        return self.credentials()
+
+    def protect_secrets(self, error: str) -> None:
+        """Runs the command that the error of an upgrade from chart 0.3.0 names."""
+        (annotate,) = re.findall(r"kubectl .*=keep", error)
+        subprocess.run(shlex.split(annotate), check=True, capture_output=True)
+
+    def assert_rollbacks_keep_credentials(self, revision: int) -> None:
+        """The running revision is the first one of this chart."""
+        self.rotate("before")
+        self.upgrade("settings.timeout=2")
+        current = self.rotate("after")
+        self.helm("rollback", "quorate", str(revision))
+        self.assertEqual(self.credentials(), current)
+
+    def test_rollback_in_a_new_release(self) -> None:
+        self.helm("install", "quorate", CHART)
+        self.assert_rollbacks_keep_credentials(1)
+
+    def test_rollback_in_a_release_of_chart_070(self) -> None:
+        for values, flag in (
+            ("auth.secretsAsHooks=false", "--reuse-values"),
+            ("auth.secretsAsHooks=true", "--reuse-values"),
+            ("replicas=3", "--no-hooks"),
+        ):
+            with self.subTest(values):
+                self.helm("install", "quorate", self.chart_070, f"--set={values}")
+                first = self.credentials()
+                self.helm("upgrade", "quorate", CHART, flag)
+                self.assertEqual(self.credentials(), first)
+                self.assert_rollbacks_keep_credentials(2)
+            self.remove_release()
+
+    def test_rollback_in_a_release_of_chart_030(self) -> None:
+        self.helm("install", "quorate", self.chart_030)
+        first = self.credentials()
+        self.protect_secrets(self.upgrade("settings.timeout=1", "--no-hooks", fails=True))
+        self.upgrade("settings.timeout=1", "--no-hooks")
+        self.assertEqual(self.credentials(), first)
+        self.assert_rollbacks_keep_credentials(2)
+        current, pinned = self.credentials(), "auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes"
+        self.helm("rollback", "quorate", "1", fails=True)
+        self.helm("upgrade", "quorate", self.chart_030, f"--set={pinned}")
+        self.assertEqual(self.credentials(), current)
+
+    def test_a_revision_of_chart_070_cannot_write_the_secrets(self) -> None:
+        self.helm("install", "quorate", self.chart_070)
+        self.call("PATCH", "secrets/quorate", {"metadata": {"labels": {"a": "b"}, "annotations": {"c": "d"}}})
+        before = self.rotate("before")
+        self.upgrade("settings.timeout=1")
+        self.assertEqual(self.credentials(), before)
+        metadata = self.call("GET", "secrets/quorate")["metadata"]
+        self.assertEqual((metadata["labels"]["a"], metadata["annotations"]["c"]), ("b", "d"))
+        for attempt, flags in enumerate(([], ["--force-conflicts"] if IS_HELM_4 else [])):
+            self.helm("rollback", "quorate", "1", *flags, fails=True)
+            self.assertEqual(self.credentials(), before)
+            # Helm 3.19 stops the first attempt at the Secret, because the running manifest lacks it.
+            if IS_HELM_4 or attempt:
+                self.assertNotIn("timeout", self.call("GET", "configmaps/quorate")["data"]["settings.conf"])
+        after = self.rotate("after")
+        # The manual's way back, and forward again.
+        for chart in (self.chart_070, CHART):
+            self.helm("upgrade", "quorate", chart, "--reset-values")
+            self.assertEqual(self.credentials(), after)
+        self.assertEqual(self.call("GET", "secrets/quorate")["metadata"]["uid"], metadata["uid"])
+
+    def remove_release(self) -> None:
+        self.helm("uninstall", "quorate")
+        self.call("DELETE", "secrets")
+
+    def test_a_release_of_the_last_chart_upgrades(self) -> None:
         self.helm("install", "quorate", self.last_chart)
         self.set_status(ready=2)
         self.assertIn(AT_RISK, self.plan(self.override(LARGER)))
         self.set_status(ready=3)
         first = self.credentials()
-        for step in (
-            lambda: self.upgrade("settings.timeout=1"),
-            lambda: self.helm("rollback", "quorate"),
-            lambda: self.upgrade("auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes"),
-        ):
-            step()
-            self.assertEqual(self.credentials(), first)
+        self.upgrade("auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes")
+        self.assertEqual(self.credentials(), first)
 
     def test_credentials_survive(self):
-        self.helm("install", "quorate", CHART, "--set=auth.secretsAsHooks=true")
+        self.helm("install", "quorate", CHART)
         first = self.credentials()
         password, token = {"password": "new", "alternate-password": "old"}, {"admin-token": "new-token"}
         self.call("PATCH", "secrets/quorate", {"stringData": password})
@@ -190,28 +265,15 @@ class Upgrades(unittest.TestCase):
         self.helm("rollback", "quorate")
         self.assertEqual(self.credentials(), first | password | token | {"password": "from-values"})
 
-    def test_an_old_release_needs_no_hooks_and_rolls_back(self):
-        self.helm("install", "quorate", self.chart_030)
-        first = self.credentials()
-        for step in (
-            lambda: self.upgrade("settings.timeout=1", "--no-hooks"),
-            lambda: self.helm("rollback", "quorate"),
-            lambda: self.upgrade("settings.timeout=2"),
-            lambda: self.upgrade("auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes"),
-        ):
-            step()
-            self.assertEqual(self.credentials(), first)
-
-    def test_an_installation_needs_no_hooks(self):
+    def test_an_upgrade_adds_the_secrets_that_no_hooks_omits(self) -> None:
         self.helm("install", "quorate", CHART, "--no-hooks")
+        self.helm("upgrade", "quorate", CHART)
         self.assertEqual(set(self.credentials()), {"password", "peer-secret", "admin-token"})
 
     def test_pinning_stops_until_the_secrets_are_protected(self) -> None:
         self.helm("install", "quorate", self.chart_030)
         first, pinned = self.credentials(), "auth.existingSecret=quorate,auth.existingNodeSecret=quorate-nodes"
-        for _secret in range(2):
-            (annotate,) = re.findall(r"kubectl .*=keep", self.upgrade(pinned, fails=True))
-            subprocess.run(shlex.split(annotate), check=True, capture_output=True)
+        self.protect_secrets(self.upgrade(pinned, fails=True))
         self.upgrade(pinned)
         self.assertEqual(self.credentials(), first)
 
@@ -377,7 +439,9 @@ class Upgrades(unittest.TestCase):
         dependencies = [{"name": "quorate", "version": ">=0.0.0", "alias": alias} for alias in aliases]
         metadata = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies}
         (parent / "Chart.yaml").write_text(json.dumps(metadata))
-        (parent / "values.yaml").write_text(json.dumps({alias: {"fullnameOverride": alias} for alias in aliases}))
+        auth = {"existingSecret": "a", "existingNodeSecret": "b"}
+        values = {alias: {"fullnameOverride": alias, "auth": auth} for alias in aliases}
+        (parent / "values.yaml").write_text(json.dumps(values))
         return parent
 
     def selected(self, service):

@@ -23,8 +23,8 @@ global: {}
 
 # The pods follow changes to all of these Secrets without a restart.
 auth:
-  # A Secret with the password of the user `default`. If empty, the chart generates one, and keeps it across upgrades
-  # and uninstalls.
+  # A Secret with the password of the user `default`. If empty, the chart generates one, and keeps it across upgrades,
+  # rollbacks and uninstalls. Hooks create the generated Secrets, so an installation with --no-hooks needs your own.
   existingSecret: ""
   # During a rotation, the key alternate-password (this name with the prefix) holds a second accepted password.
   passwordKey: password
@@ -35,9 +35,6 @@ auth:
   usersKey: users.acl
   # A Secret with the keys `peer-secret` and `admin-token`. If empty, the chart generates one.
   existingNodeSecret: ""
-  # At installation: create the generated Secrets as hooks, so that a rollback never restores a retired credential.
-  # Recommended, unless you pass --no-hooks.
-  secretsAsHooks: false
 
 # Cluster settings, as for CONFIG SET, such as `maxmemory: 512mb` or `acknowledge: memory`. A change restarts no pod.
 # Sizes may have Kubernetes' units, such as 512Mi. maxmemory may be a share of the memory limit, such as 60%.

@@ -1,8 +1,10 @@
 {{- /*
-The generated Secrets. A rollback writes the values in a revision's manifest back, so auth.secretsAsHooks installs them
-as hooks instead. Helm replaces a hook's object, so a hook is rendered only if it must change, and with all that it holds.
+The generated Secrets. A rollback applies a revision's manifest again, so they are hooks, and never in the manifest.
+Helm replaces a hook's object, so a hook is rendered only if it must change, and with all that it holds.
 
-A running Secret stays what it is: Helm 3 cannot roll back across such a change.
+The revisions of chart 0.7.0 and earlier do have them in the manifest, with the type Opaque. A Secret's type is
+immutable, so an upgrade replaces such a Secret with one of another type. Kubernetes then rejects what a rollback to
+those revisions writes, and still accepts `kubectl patch`.
 */ -}}
 {{- $name := include "quorate.name" . }}
 {{- $wanted := dict $name dict (printf "%s-nodes" $name) dict }}
@@ -12,6 +14,7 @@ A running Secret stays what it is: Helm 3 cannot roll back across such a change.
 {{- if not .Values.auth.existingNodeSecret }}
 {{- $_ := set $wanted (printf "%s-nodes" $name) (dict "peer-secret" "" "admin-token" "") }}
 {{- end }}
+{{- $hasHistory := gt .Release.Revision 1 }}
 {{- /* A release with its own Secrets needs no right to read them, unless chart 0.3.0 may have generated them. */}}
 {{- include "quorate.lookup" . }}
 {{- $set := .running.statefulSet }}
@@ -22,6 +25,7 @@ A running Secret stays what it is: Helm 3 cannot roll back across such a change.
 {{- $mounted = append $mounted (dig "secret" "name" "" .) }}
 {{- end }}
 {{- end }}
+{{- $unprotected := list }}
 {{- range $secret, $keys := $wanted }}
 {{- $running := dict }}
 {{- if or $keys (and $mayBeOld (or (not $set) (has $secret $mounted))) }}
@@ -33,24 +37,19 @@ A running Secret stays what it is: Helm 3 cannot roll back across such a change.
 {{- if and $keys $running (not $isOwn) }}
 {{- fail (printf "the Secret %s exists and does not belong to this release: name it in auth.existingSecret or auth.existingNodeSecret, or set fullnameOverride" $secret) }}
 {{- end }}
-{{- /* Chart 0.3.0 has the Secrets in its manifest, without the policy. Helm deletes one that leaves the manifest. */}}
+{{- /* Helm deletes a Secret that leaves the manifest without the policy. A hook that added it could be skipped. */}}
 {{- $isGenerated := and $isOwn (regexMatch (printf "^%s-[0-9]" $.Chart.Name) (get $labels "helm.sh/chart")) }}
-{{- if and (not $keys) $isGenerated (not (hasKey $annotations "helm.sh/resource-policy")) }}
-{{- fail (printf "this upgrade would delete the Secret %s, which an earlier chart has generated. Run this command, and repeat the upgrade:\n  kubectl -n %s annotate secret %s helm.sh/resource-policy=keep" $secret $.Release.Namespace $secret) }}
+{{- if and $isGenerated (not (hasKey $annotations "helm.sh/resource-policy")) }}
+{{- $unprotected = append $unprotected $secret }}
 {{- end }}
 
 {{- $data := deepCopy ($running.data | default dict) }}
 {{- range $key, $value := $keys }}
 {{- $_ := set $data $key (b64enc $value | default (get $data $key) | default (randAlphaNum 32 | b64enc)) }}
 {{- end }}
-{{- $isInManifest := and $keys (not (ternary $.Values.auth.secretsAsHooks (hasKey $annotations "helm.sh/hook") (empty $running))) }}
-{{- if or $isInManifest (not (deepEqual $data ($running.data | default dict))) }}
-{{- $own := dict "helm.sh/resource-policy" "keep" }}
-{{- if $isInManifest }}
-{{- $labels = dict }}
-{{- else }}
-{{- $own = merge $own (dict "helm.sh/hook" "pre-install,pre-upgrade" "meta.helm.sh/release-name" $.Release.Name "meta.helm.sh/release-namespace" $.Release.Namespace) $annotations }}
-{{- end }}
+{{- $isInOldManifest := and $hasHistory (not (hasKey $annotations "helm.sh/hook")) }}
+{{- if and $keys (or $isInOldManifest (not (deepEqual $data $running.data))) }}
+{{- $own := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/resource-policy" "keep" "meta.helm.sh/release-name" $.Release.Name "meta.helm.sh/release-namespace" $.Release.Namespace }}
 ---
 apiVersion: v1
 kind: Secret
@@ -58,8 +57,11 @@ metadata:
   name: {{ $secret }}
   namespace: {{ $.Release.Namespace | quote }}
   labels: {{- merge (include "quorate.labels" $ | fromYaml) $labels | toYaml | nindent 4 }}
-  annotations: {{- $own | toYaml | nindent 4 }}
-type: Opaque
+  annotations: {{- merge $own $annotations | toYaml | nindent 4 }}
+type: {{ ternary "quorate/credentials" "Opaque" $hasHistory }}
 data: {{- toYaml $data | nindent 2 }}
 {{- end }}
+{{- end }}
+{{- with $unprotected }}
+{{- fail (printf "this upgrade could delete a Secret that an earlier chart has generated. Run this command, and repeat the upgrade:\n  kubectl -n %s annotate secret %s helm.sh/resource-policy=keep" $.Release.Namespace (join " " .)) }}
 {{- end }}
