@@ -11,8 +11,9 @@
 #
 # Variables, from the shell or from a .env file in this directory:
 #   QUORATE_IMAGE    the image
-#   QUORATE_PUBLISH  the host address on which the client ports are published
-#   QUORATE_SECRETS  a directory with your own files peer-secret and admin-token; default: ./secrets
+#   QUORATE_PUBLISH  the host address on which the client ports are published; default: 127.0.0.1.
+#                    Beyond loopback, generate-secrets fails without the file password, and no node starts.
+#   QUORATE_SECRETS  a directory with your own files password, peer-secret and admin-token; default: ./secrets
 
 x-container: &container
   image: ${QUORATE_IMAGE:-quorate:latest}
@@ -26,6 +27,17 @@ x-node: &node
   depends_on:
     generate-secrets:
       condition: service_completed_successfully
+  # Clients connect through a published port, so the node sees them as remote, and protected mode rejects them
+  # while the cluster has no password. It is off only on loopback, also if `--no-deps` skips generate-secrets.
+  entrypoint:
+    - /bin/sh
+    - -ec
+    - |
+      [ ! -s /run/secrets/password ] || export QUORATE_DEFAULT_PASSWORD_FILE=/run/secrets/password
+      case $$PUBLISHED_ON in 127.* | ::1 | '[::1]') export QUORATE_PROTECTED_MODE=no ;; esac
+      exec quorate "$$@"
+    - sh
+  command: [serve]
   # Restart after a crash, but not after `docker stop`.
   restart: unless-stopped
   # Longer than drain-max, so that a graceful shutdown can finish.
@@ -52,13 +64,10 @@ x-environment: &environment
   QUORATE_ADMIN_TOKEN_FILE: /run/secrets/admin-token
   # For `quorate cluster` in the container.
   QUORATE_TOKEN_FILE: /run/secrets/admin-token
-  # Clients connect through a published port, so the node sees them as remote, and protected mode would reject
-  # them while no password is set. The ports below are published on loopback only. Before publishing them more
-  # widely, run `redis-cli -p 7001 CONFIG SET requirepass …` and remove this line.
-  QUORATE_PROTECTED_MODE: "no"
+  PUBLISHED_ON: &published-on ${QUORATE_PUBLISH:-127.0.0.1}
 
 services:
-  # Copies your own secrets, generates the missing ones, and exits. The kernel's UUIDs have 122 random bits each.
+  # Copies your own secrets, generates the nodes' missing ones, and exits. The kernel's UUIDs have 122 random bits each.
   generate-secrets:
     <<: *container
     # Only one service builds the image, because parallel builds of one tag can collide.
@@ -68,20 +77,30 @@ services:
     # Your directory may be private to another user.
     user: "0"
     cap_add: [DAC_OVERRIDE]
+    environment:
+      PUBLISHED_ON: *published-on
     entrypoint:
       - /bin/sh
       - -ec
       - |
         umask 222
-        for name in peer-secret admin-token; do
+        for name in password peer-secret admin-token; do
           if [ -s /own/$$name ]; then
             while IFS= read -r line || [ -n "$$line" ]; do printf '%s\n' "$$line"; done </own/$$name >$$name
           fi
+        done
+        for name in peer-secret admin-token; do
           [ ! -s $$name ] || continue
           read -r first </proc/sys/kernel/random/uuid
           read -r second </proc/sys/kernel/random/uuid
           echo "$$first-$$second" >$$name
         done
+        case $$PUBLISHED_ON in 127.* | ::1 | '[::1]') exit 0 ;; esac
+        if [ ! -s password ]; then
+          echo "QUORATE_PUBLISH=$$PUBLISHED_ON is not a loopback address, so the cluster needs a password." \
+            "Write one to secrets/password beside compose.yaml, or to the file password in QUORATE_SECRETS." >&2
+          exit 1
+        fi
     network_mode: none
     healthcheck:
       disable: true

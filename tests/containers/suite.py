@@ -12,6 +12,9 @@ import sys
 import threading
 import time
 import traceback
+from collections.abc import Callable
+from functools import partial
+from unittest import mock
 
 import image
 from cluster import NODES, OWN_TOKEN, TOKEN_FILE, Cluster
@@ -308,6 +311,57 @@ def nodes_agree_in_the_end(cluster: Cluster):
     cluster.check_whole()
 
 
+def expect_error(what: str, words: str, action: Callable[[], object]) -> None:
+    try:
+        action()
+    except (Failed, Refused) as error:
+        expect(f"{what}: {words!r} in {str(error)!r}", True, words in str(error))
+    else:
+        raise Failed(f"{what}: expected an error with {words!r}")
+
+
+def only_loopback_needs_no_password(cluster: Cluster) -> None:
+    def prepare() -> None:
+        cluster.compose("run", "--rm", "-T", "generate-secrets")
+
+    for address in ("", "127.0.0.1", "127.0.0.2", "[::1]"):
+        with mock.patch.dict(os.environ, QUORATE_PUBLISH=address):
+            prepare()
+    for address in ("0.0.0.0", "192.0.2.127", "[::]"):
+        with mock.patch.dict(os.environ, QUORATE_PUBLISH=address):
+            expect_error(address, "needs a password", prepare)
+
+
+def ports_beyond_loopback_need_the_password(cluster: Cluster) -> None:
+    """The cluster keeps the password, so this test is the last."""
+
+    def logs_in(node: str, password: str) -> bool:
+        with cluster.published(node) as client:
+            return client("AUTH", password) == client("SET", "a", "b") == "OK"
+
+    def check_rejected(words: str) -> None:
+        for node in NODES:
+            with cluster.published(node) as client:
+                expect_error(f"a client of {node} without the password", words, partial(client, "GET", "a"))
+
+    with mock.patch.dict(os.environ, QUORATE_PUBLISH="0.0.0.0"):
+        cluster.compose("down")
+        expect_error("up without a password", "generate-secrets", cluster.up)
+        expect("running containers", "", docker("ps", "--quiet"))
+        cluster.compose("up", "--detach", "--no-build", "--no-deps", *NODES)
+        cluster.healthy()
+        check_rejected("DENIED")
+
+        cluster.compose("down")
+        for password in ("the first password", "the second password"):
+            (pathlib.Path(os.environ["QUORATE_SECRETS"]) / "password").write_text(password)
+            cluster.up()
+            cluster.healthy()
+            for node in NODES:
+                until(f"{node} accepts {password}", 30, partial(logs_in, node, password))
+            check_rejected("NOAUTH")
+
+
 TESTS = [
     comes_up_healthy,
     secrets_are_generated_once,
@@ -327,6 +381,8 @@ TESTS = [
     faults_for_chaos_take_effect_and_are_undone,
     nodes_agree_in_the_end,
     keeps_its_secrets,
+    only_loopback_needs_no_password,
+    ports_beyond_loopback_need_the_password,
 ]
 
 
