@@ -6,7 +6,7 @@ use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, wait_until};
 
 use crate::sentinel::sentinels;
-use crate::{call, call_line, call_ok, error_text, get, other_nodes, path_text, run_at, start_cluster};
+use crate::{call, call_line, call_ok, error_text, other_nodes, path_text, run_at, start_cluster};
 
 /// Each order of the follower's wake-ups is possible, so every case runs this often.
 const ROUNDS: usize = 3;
@@ -180,7 +180,9 @@ fn a_login_without_a_quorum_lasts_only_if_the_cluster_accepts_it() {
     assert!(operator.text(&["CLIENT", "LIST"]).is_some_and(|list| list.contains("user=app")));
 
     others.iter().for_each(|node| site.cluster.pause(*node, false));
-    wait_until("the follower has caught up", || get(&site.cluster, follower, "key").is_some());
+    wait_until("the follower has caught up", || {
+        matches!(site.cluster.client(follower).call(&["GET", "key"]), Ok(Value::Bulk(_)))
+    });
     assert!(revoked.call(&["GET", "key"]).is_err(), "the connection is closed");
 }
 

@@ -6,6 +6,7 @@
 mod blocking;
 mod owner;
 mod poll;
+mod sock_diag;
 mod supervisor;
 mod tcp_table;
 

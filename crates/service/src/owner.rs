@@ -1,7 +1,7 @@
 //! Peer credentials of a loopback TCP connection: the local user that owns the socket at its other end.
 //!
-//! TCP has no `SO_PEERCRED`, so the owner comes from the kernel's socket tables in `/proc`. Netlink would be faster, but
-//! the systemd unit does not allow that address family.
+//! TCP has no `SO_PEERCRED`, so the owner comes from the kernel's socket tables. Netlink finds one socket at once. Where it
+//! is not allowed, as in the systemd unit, `/proc` lists all of them, which takes milliseconds even on an idle host.
 //!
 //! Invariant: every doubt yields [`Owner::Unknown`], which has no privileges.
 
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio::sync::{OnceCell, Semaphore};
 
-use crate::tcp_table;
+use crate::{sock_diag, tcp_table};
 
 /// The kernel can skip a row if other sockets close while a table is read.
 const ATTEMPTS_MAX: usize = 3;
@@ -69,8 +69,12 @@ impl LocalConnection {
             let (remote, permit) = (self.remote, SCANS.acquire().await);
             let scan = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
-                let uid = (0..ATTEMPTS_MAX)
-                    .find_map(|_| remote_uid(sockets([remote.port(), local.port()]), remote, local, inode));
+                let uid = match ends(remote, local) {
+                    Some(ends) => remote_uid(ends, remote, local, inode),
+                    None => (0..ATTEMPTS_MAX).find_map(|_| {
+                        remote_uid(sockets([remote.port(), local.port()]), remote, local, inode)
+                    }),
+                };
                 let own = rustix::process::geteuid().as_raw();
                 uid.map_or(Owner::Unknown, |uid| classify(uid, own, unmapped_uid()))
             });
@@ -87,6 +91,14 @@ struct Socket {
     remote: SocketAddr,
     uid: u32,
     inode: u64,
+}
+
+/// Returns the sockets at both ends, the remote one first. `None` if netlink does not even show the local one.
+fn ends(remote: SocketAddr, local: SocketAddr) -> Option<impl Iterator<Item = Socket>> {
+    let socket = |local, remote| {
+        sock_diag::look_up(local, remote).map(|(uid, inode)| Socket { local, remote, uid, inode })
+    };
+    Some(socket(remote, local).into_iter().chain([socket(local, remote)?]))
 }
 
 fn sockets(ports: [u16; 2]) -> impl Iterator<Item = Socket> {
@@ -177,6 +189,26 @@ mod tests {
                 assert_eq!(connection.owner().await, own, "{host} to {bind}");
             }
         }
+    }
+
+    #[tokio::test]
+    async fn netlink_and_proc_show_the_same_sockets() {
+        let (_client, _accepted, connection) = connect("127.0.0.1", "127.0.0.1").await.expect("IPv4");
+        let (remote, (local, inode)) = (connection.remote, connection.local.expect("loopback"));
+        let listed = Vec::from_iter(sockets([remote.port(), local.port()]));
+        assert_eq!(
+            remote_uid(listed.iter().copied(), remote, local, inode),
+            Some(rustix::process::geteuid().as_raw())
+        );
+        // A sandbox may lack netlink.
+        if let Some(ends) = ends(remote, local) {
+            assert_eq!(ends.filter(|socket| listed.contains(socket)).count(), 2);
+        }
+        assert_eq!(
+            sock_diag::look_up(local, SocketAddr::new(local.ip(), 1)),
+            None,
+            "a listener is no connection"
+        );
     }
 
     #[tokio::test]

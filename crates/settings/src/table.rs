@@ -50,7 +50,8 @@ settings! {
         /// copy: nothing advises promoting them, and the other site's clients are not sent to them.
         SITE: Unset = "site", () => site: Option<String> as NAME;
         /// File with the secret shared by all nodes, at least 16 characters long. It has two lines during
-        /// rotation. Required unless peer-bind is a loopback address or peer-tls is yes.
+        /// rotation. Required unless peer-tls is yes, or all nodes run as one user on a Linux host with peer-bind on
+        /// loopback.
         SECRET_FILE: FilePath = "secret-file", (), Tokens => secret_file: Option<PathBuf> as FILE;
     }
     "Addresses" {

@@ -122,6 +122,8 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
         quorate_script::load_library(quorate_script::Runtime::V1, code.as_bytes()).expect("a library"),
     );
     state.feature_level = State::STORED_FUNCTIONS;
+    state.upgrade_users();
+    state.users.end_logins(b"reader");
     check(&state, "fixtures/v7/state-head.txt");
 }
 
@@ -129,8 +131,9 @@ fn deliveries_and_v2_libraries_match_the_released_formats() {
 fn locks_match_the_released_format() {
     let mut state = State::new(Seed([3; 16]));
     state.add_sample_locks();
-    let written =
-        Vec::from_iter(["clock", "locks", "their-end"].into_iter().zip(head_blocks(&state.capture())));
+    let written = Vec::from_iter(
+        ["clock", "users", "locks", "their-end"].into_iter().zip(head_blocks(&state.capture())),
+    );
     let mut kept = kept::check("fixtures/v7/locks.txt", &written);
     kept.extend(state.keyspace.capture().encode());
     let read = State::decode(&kept).expect("the released format");

@@ -106,10 +106,10 @@ fn the_longest_settings_fit_their_blocks() {
     assert!(state.settings.set(&[(b"requirepass", &longer)]).is_err());
 }
 
-/// The format of snapshots from before ACL users, which a cluster without users still writes.
+/// The format of snapshots from before ACL users, which a cluster without users writes below version 7.
 #[test]
 fn requirepass_alone_restores_the_default_user() {
-    let mut state = State::new(Seed([3; 16]));
+    let mut state = State { feature_level: State::STORED_FUNCTIONS - 1, ..State::new(Seed([3; 16])) };
     state.configure(&[(b"requirepass", b"secret")]).expect("a password");
     let blocks: Vec<Vec<u8>> = state.capture().encode().collect();
     assert!(blocks.iter().all(|block| block[0] != USERS));
@@ -117,6 +117,31 @@ fn requirepass_alone_restores_the_default_user() {
     assert!(restored.users.authenticate(b"default", b"secret").is_some());
     assert!(restored.users.authenticate(b"default", b"").is_none());
     assert_eq!(restored.users, state.users);
+}
+
+#[test]
+fn the_upgrade_leaves_only_hashes_and_a_snapshot_keeps_ended_logins() {
+    let mut state = State { feature_level: State::HASHED_PASSWORDS - 1, ..State::new(Seed([3; 16])) };
+    state.configure(&[(b"requirepass", b"secret"), (b"masterauth", b"secret too")]).expect("passwords");
+    let has_password =
+        |state: &State| state.capture().encode().any(|block| block.windows(6).any(|part| part == b"secret"));
+    assert!(has_password(&state), "the previous release needs it");
+    state.feature_level = State::HASHED_PASSWORDS;
+    state.upgrade_users();
+    assert!(!has_password(&state));
+
+    let login =
+        |version| crate::Principal { name: b"default", version, credential: crate::Credential::Confirmed };
+    let before = state.users.version();
+    state.users.end_logins(b"default");
+    let mut restored = State::decode(state.capture().encode()).expect("what was just written");
+    assert_eq!(restored.digest(), state.digest());
+    assert!(
+        restored.users.user_of(login(before)).is_err() && restored.users.user_of(login(before + 1)).is_ok()
+    );
+    assert_eq!(restored.users.version(), before + 1);
+    restored.forget_settings();
+    assert!(restored.users.authenticate(b"default", b"secret").is_some() && !has_password(&restored));
 }
 
 #[test]

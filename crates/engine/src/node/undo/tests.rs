@@ -67,7 +67,7 @@ impl Cluster {
         self.run(racing);
         let mut batch = BatchBuilder::with_capacity(0);
         for slot in transactions(&decode_restores(sent.body.clone().into()).unwrap()) {
-            slot.encode(&mut batch);
+            slot.encode(&mut batch, quorate_machine::level::LEVEL, None);
         }
         self.commit(batch);
         self.plan.as_mut().unwrap().finish_batch(&sent);

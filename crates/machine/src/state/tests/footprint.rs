@@ -153,5 +153,5 @@ fn an_entry_that_can_return_a_delivery_conflicts_with_every_read() {
     assert!(conflicts(&popped, batch(Origin { incarnation: 2, ..ORIGIN }, 1, &[])));
     assert!(!conflicts(&popped, sent(internal::ack_deliveries(&[(Ticket(1), true)]))));
     assert!(!conflicts(&popped, sent(internal::compare_subscriptions())));
-    assert!(conflicts(&popped, sent(internal::first_password("secret"))));
+    assert!(conflicts(&popped, sent(internal::first_password("secret", crate::level::LEVEL))));
 }
