@@ -120,7 +120,7 @@ fn verify_counts_its_comparisons_resumes_and_names_defective_files() {
     assert_eq!(whole["snapshots_compared"], whole["snapshots"]);
 
     let notes = run(&cluster, &["verify", path_text(&archive)]).err;
-    let moment = notes.split('"').nth_back(1).expect("the last moment to resume from");
+    let moment = notes.split('\'').nth_back(1).expect("the last moment to resume from");
     let resumed = verify(&cluster, &archive, &["--since", moment]);
     assert_eq!((&resumed["problems"], &resumed["snapshots"]), (&json!([]), &json!(1)), "{resumed}");
     assert!(resumed["entries"].as_u64() < whole["entries"].as_u64(), "{resumed}");

@@ -66,19 +66,21 @@ impl LocalConnection {
     pub async fn owner(&self) -> Owner {
         let look_up = || async {
             let Some((local, inode)) = self.local else { return Owner::Unknown };
-            let (remote, permit) = (self.remote, SCANS.acquire().await);
-            let scan = tokio::task::spawn_blocking(move || {
-                let _permit = permit;
-                let uid = match ends(remote, local) {
-                    Some(ends) => remote_uid(ends, remote, local, inode),
-                    None => (0..ATTEMPTS_MAX).find_map(|_| {
-                        remote_uid(sockets([remote.port(), local.port()]), remote, local, inode)
-                    }),
-                };
-                let own = rustix::process::geteuid().as_raw();
-                uid.map_or(Owner::Unknown, |uid| classify(uid, own, unmapped_uid()))
-            });
-            scan.await.unwrap_or(Owner::Unknown)
+            let remote = self.remote;
+            let uid = match ends(remote, local) {
+                Some(ends) => remote_uid(ends, remote, local, inode),
+                None => {
+                    let permit = SCANS.acquire().await;
+                    let scan = tokio::task::spawn_blocking(move || {
+                        let _permit = permit;
+                        let ports = [remote.port(), local.port()];
+                        (0..ATTEMPTS_MAX).find_map(|_| remote_uid(sockets(ports), remote, local, inode))
+                    });
+                    scan.await.ok().flatten()
+                }
+            };
+            let own = rustix::process::geteuid().as_raw();
+            uid.map_or(Owner::Unknown, |uid| classify(uid, own, unmapped_uid()))
         };
         *self.owner.get_or_init(look_up).await
     }
