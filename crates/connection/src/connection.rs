@@ -197,7 +197,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                 Some(true) = OptionFuture::from(login) => Event::CaughtUp,
             };
             match event {
-                Event::CaughtUp => self.session.confirm_login(),
+                Event::CaughtUp => self.session.confirm_idle_login(),
                 Event::Progress => {}
                 // Written first, or the replies of all connections would be in memory together.
                 Event::Yield => match self.take_direct_replies().and_then(|_| self.write_ready()) {

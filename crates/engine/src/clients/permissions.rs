@@ -95,7 +95,10 @@ impl ConnectedClient {
                 Some(user.map_or_else(|| Arc::new(User::gone(name)), Arc::clone))
             }
             // Its next request is rejected.
-            Err(Denial::NeedsLogin) if !self.listens() => Some(Arc::clone(users.default_user())),
+            Err(Denial::NeedsLogin) if !self.listens() => {
+                self.has_needed_login.store(true, SeqCst);
+                Some(Arc::clone(users.default_user()))
+            }
             Err(_) => None,
         }
     }

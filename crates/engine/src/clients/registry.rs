@@ -84,6 +84,8 @@ pub struct ConnectedClient {
     identity: Mutex<Option<Arc<Identity>>>,
     /// Its own `CLIENT KILL USER`, which spares it, is on its way through the log. Its session checks the login afterwards.
     pub(crate) ends_own_logins: AtomicBool,
+    /// The default user has needed a password at some time since the client's anonymous login.
+    pub(crate) has_needed_login: AtomicBool,
     /// Signals that its user's permissions changed, so that a blocked request is checked again.
     pub(crate) permissions_changed: Notify,
     /// The application calls its session directly, without a connection.
@@ -228,6 +230,7 @@ impl ClientRegistry {
             active_millis: AtomicU64::new(0),
             names: Mutex::default(),
             identity: Mutex::default(),
+            has_needed_login: AtomicBool::new(false),
             ends_own_logins: AtomicBool::new(false),
             permissions_changed: Notify::new(),
             is_direct_caller: AtomicBool::new(false),

@@ -91,19 +91,27 @@ impl<B: Backend> Session<B> {
         is_done
     }
 
-    /// Returns a wait after which an idle connection calls [`Session::confirm_login`] if it yields true, or `None` if the login
-    /// is decided. A client that has connected without a password thus keeps its access when one is set, as in Redis.
+    /// Returns a wait after which an idle connection calls [`Session::confirm_idle_login`] if it yields true, or `None` if
+    /// that would decide nothing. A client that has connected without a password thus keeps its access when one is set, as in Redis.
     pub fn pending_login(&self) -> Option<impl Future<Output = bool> + use<B>> {
-        if !self.login.is_pending() || self.must_authenticate() {
+        if !self.login.is_undisputed(&self.client) {
             return None;
         }
         let (backend, mode, caller) = (Arc::clone(&self.backend), self.linearizable_mode(), self.caller());
         Some(async move { backend.catch_up(mode, caller).await })
     }
 
+    /// Ends the wait of [`Session::pending_login`].
+    pub fn confirm_idle_login(&mut self) {
+        self.refresh();
+        if self.login.is_undisputed(&self.client) {
+            self.login.confirm(&self.client, &self.tunables.users);
+        }
+    }
+
     /// Decides a pending login. The node must have caught up since that login.
     #[inline]
-    pub fn confirm_login(&mut self) {
+    pub(super) fn confirm_login(&mut self) {
         if self.login.is_pending() {
             self.refresh();
             self.login.confirm(&self.client, &self.tunables.users);

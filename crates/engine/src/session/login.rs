@@ -8,6 +8,7 @@
 //! - The identity's version is no newer than the users that have admitted any pending request.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_commands::{Credential, User, Users};
 
@@ -39,6 +40,7 @@ impl Login {
     /// The login of a new connection, as the default user.
     pub(super) fn new(client: &ConnectedClient, tunables: &Tunables, awaits_startup: bool) -> Login {
         let identity = Arc::new(Identity::anonymous(&tunables.users));
+        client.has_needed_login.store(!tunables.default_is_open, SeqCst);
         client.set_identity(Some(Arc::clone(&identity)));
         Login {
             is_restricted: !identity.user.is_unrestricted(),
@@ -64,6 +66,13 @@ impl Login {
     #[inline]
     pub(super) fn is_pending(&self) -> bool {
         self.is_pending
+    }
+
+    /// Whether it is pending, and no users since have rejected it. Otherwise only a request decides it, because a removal of the
+    /// password does not log in the clients that wait.
+    pub(super) fn is_undisputed(&self, client: &ConnectedClient) -> bool {
+        self.is_pending
+            && !(self.identity.credential == Credential::Anonymous && client.has_needed_login.load(SeqCst))
     }
 
     /// Whether the user lacks any permission.
@@ -140,6 +149,7 @@ impl Login {
     pub(super) fn reset(&mut self, client: &ConnectedClient, tunables: &Tunables) {
         if !self.is_trusted {
             self.is_pending = true;
+            client.has_needed_login.store(!tunables.default_is_open, SeqCst);
             self.set_identity(client, Identity::anonymous(&tunables.users));
         }
     }

@@ -12,9 +12,12 @@ use quorate_history::{Action, Outcome, UserChange};
 use tokio::time::timeout;
 
 use crate::clients::{Clients, REPLY_TIMEOUT, SimConnection, connect};
+use crate::sim::{self, network};
+use crate::world::between;
 
 /// The longest pause between two changes around a fault, in milliseconds.
 const PAUSE_BUSY: u64 = 150;
+const HELD_CHANGES: usize = 24;
 
 struct Client {
     line: SimConnection,
@@ -80,39 +83,66 @@ pub(crate) async fn run(load: Arc<Clients>) {
         if load.should_stop.load(Relaxed) {
             return;
         }
-        change_until_unknown(&load, &format!("user{number}")).await;
+        let mut user = User::new(format!("user{number}"));
+        while !load.should_stop.load(Relaxed)
+            && user.change(&load, load.seeds.node(load.nodes)).await.is_some()
+        {
+            load.pause(PAUSE_BUSY).await;
+        }
         load.pause(PAUSE_BUSY).await;
     }
 }
 
-async fn change_until_unknown(load: &Clients, user: &str) {
-    let mut logged_in: Vec<Client> = Vec::new();
-    let (mut password, mut exists) = (0, false);
-    while !load.should_stop.load(Relaxed) {
-        let Some(mut operator) = Client::open(load, load.seeds.node(load.nodes)).await else { return };
-        let change = match load.seeds.below(6) {
-            0 if exists => UserChange::EndLogins,
-            1 if exists => UserChange::Delete,
-            choice => {
-                password += load.seeds.below(2);
-                UserChange::Define { password: password.to_string(), is_permitted: choice != 2 }
-            }
-        };
-        exists = change != UserChange::Delete;
-        if operator.perform(load, Action::ChangeUser { user: user.to_owned(), change }).await.is_none() {
+/// Changes a user through the leader, each time while the entries for a follower are held. Random faults rarely meet a change.
+pub(crate) async fn change_behind(load: Arc<Clients>, leader: u32, follower: u32) {
+    let mut user = User::new("lagging-user".to_owned());
+    for _ in 0..HELD_CHANGES {
+        let until = sim::now() + between(&load.seeds, 50, 100);
+        network::with(|network| network.link(leader, follower).appends_held_until = until);
+        if user.change(&load, leader).await.is_none() {
             return;
         }
-        let access = |client: Client| client.access(load, user);
+    }
+}
+
+/// A user as the operator has last defined it, and its connections.
+struct User {
+    name: String,
+    password: u64,
+    exists: bool,
+    logged_in: Vec<Client>,
+}
+
+impl User {
+    fn new(name: String) -> User {
+        User { name, password: 0, exists: false, logged_in: Vec::new() }
+    }
+
+    /// Makes one change through a node, and then uses the user on all nodes. `None` if the outcome is unknown.
+    async fn change(&mut self, load: &Clients, through: u32) -> Option<()> {
+        let change = match load.seeds.below(6) {
+            0 if self.exists => UserChange::EndLogins,
+            1 if self.exists => UserChange::Delete,
+            choice => {
+                self.password += load.seeds.below(2);
+                UserChange::Define { password: self.password.to_string(), is_permitted: choice != 2 }
+            }
+        };
+        self.exists = change != UserChange::Delete;
+        let (user, newest) = (self.name.as_str(), self.password);
+        let mut operator = Client::open(load, through).await?;
+        operator.perform(load, Action::ChangeUser { user: user.to_owned(), change }).await?;
+
         let log_in = |node| {
-            let password = password.saturating_sub(load.seeds.below(2));
+            let password = newest.saturating_sub(load.seeds.below(2));
             async move { Client::log_in(load, node, user, password).await?.access(load, user).await }
         };
-        let logins = join_all((1..=load.nodes).map(log_in));
-        let (old, new) = tokio::join!(join_all(logged_in.drain(..).map(access)), logins);
+        let accesses = join_all(self.logged_in.drain(..).map(|client| client.access(load, user)));
+        let (old, new) = tokio::join!(biased; accesses, join_all((1..=load.nodes).map(log_in)));
         // One connection to each node stays, the oldest one.
-        logged_in = old.into_iter().chain(new).flatten().collect();
-        logged_in.sort_by_key(|client| client.node);
-        logged_in.dedup_by_key(|client| client.node);
-        load.pause(PAUSE_BUSY).await;
+        self.logged_in = old.into_iter().chain(new).flatten().collect();
+        self.logged_in.sort_by_key(|client| client.node);
+        self.logged_in.dedup_by_key(|client| client.node);
+        Some(())
     }
 }

@@ -18,7 +18,7 @@ use crate::worker::{SeedResult, Worker};
 use crate::{services, sites};
 
 /// The mutations of `quick`, which the first seeds find.
-const QUICK: [Mutation; 9] = [
+const QUICK: [Mutation; 10] = [
     Mutation::ConflictKept,
     Mutation::Unsynced,
     Mutation::SnapshotWithoutOrigins,
@@ -28,6 +28,7 @@ const QUICK: [Mutation; 9] = [
     Mutation::RunBehindDroppedGroup,
     Mutation::InvalidationDelayed,
     Mutation::SubscriberKept,
+    Mutation::UnjudgedWrite,
 ];
 /// The mutations that only service runs can find.
 const IN_SERVICES: [Mutation; 7] = [

@@ -1,16 +1,17 @@
 //! Faults with which some runs begin, on a healthy cluster. Random faults rarely meet their conditions.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use quorate_engine::Value;
 
 use crate::clients::HOST;
-use crate::pipelines;
 use crate::plan::{self, Fault, Planned, Victim};
 use crate::run::{FORMATION_TIMEOUT, RECOVERY_TIMEOUT, Run};
 use crate::sim::{self, network};
 use crate::waiting::execute_until_ok;
 use crate::world::between;
+use crate::{logins, pipelines};
 
 /// The nodes' `hold-max` in a run that begins with a late write, and the resulting bound with a margin.
 pub(crate) const SHORT_HOLD: Duration = Duration::from_secs(1);
@@ -25,6 +26,8 @@ pub(crate) enum Opening {
     /// A node's traffic is held for longer than the bound on late writes, just as it gets a write. Then a follower's
     /// is held until the first of a connection's two writes is late.
     LateWrite,
+    /// A user changes again and again, and a follower learns of each change late.
+    LaggingUsers,
 }
 
 impl Opening {
@@ -34,6 +37,7 @@ impl Opening {
             9 => Some(Opening::Rollback),
             13 if seed % 40 == 13 => Some(Opening::DeletedFiles),
             11 => Some(Opening::LateWrite),
+            16 => Some(Opening::LaggingUsers),
             _ => None,
         }
     }
@@ -61,6 +65,14 @@ impl Run {
             Opening::LateWrite => {
                 self.abandon_a_write(self.number(victim))?;
                 self.drop_the_first_write()
+            }
+            Opening::LaggingUsers => {
+                self.until("the cluster has its feature level", RECOVERY_TIMEOUT, |run| {
+                    run.load.judges_requests.load(Relaxed)
+                })?;
+                let leader = self.number(Victim::Leader);
+                let changes = logins::change_behind(self.load.clone(), leader, leader % self.nodes + 1);
+                self.complete("the user has changed", HOST, changes)
             }
         }
     }

@@ -319,3 +319,22 @@ async fn an_element_that_is_popped_after_the_permission_is_lost_goes_back() {
     assert_eq!(tokio::join!(biased; conn.run("BLPOP jobs 0"), revoke).0, NO_KEY);
     check(&mut admin, &[("LRANGE jobs 0 -1", "*1|$6|secret|")]).await;
 }
+
+#[tokio::test]
+async fn a_silent_connection_is_logged_in_only_if_it_has_never_needed_a_password() {
+    let node: Arc<InMemoryBackend> = Arc::default();
+    let (mut admin, mut confirmed, mut overtaken) =
+        (TestClient::to(&node), TestClient::to(&node), TestClient::to(&node));
+    assert!(confirmed.session.pending_login().expect("it is new").await);
+    confirmed.session.confirm_idle_login();
+    admin.run("CONFIG SET requirepass first").await;
+    let mut later = TestClient::to(&node);
+    admin.send([quorate_resp::Request::from_args(["CONFIG", "SET", "requirepass", ""])].into()).await;
+    overtaken.session.confirm_idle_login();
+    later.session.confirm_idle_login();
+    check(&mut admin, &[("CONFIG SET requirepass second", "+OK|")]).await;
+    check(&mut confirmed, &[("GET key", "$-1|")]).await;
+    for conn in [&mut overtaken, &mut later] {
+        check(conn, &[("GET key", "-NOAUTH Authentication required.|")]).await;
+    }
+}
