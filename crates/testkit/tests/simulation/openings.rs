@@ -37,7 +37,7 @@ impl Opening {
             9 => Some(Opening::Rollback),
             13 if seed % 40 == 13 => Some(Opening::DeletedFiles),
             11 => Some(Opening::LateWrite),
-            16 => Some(Opening::LaggingUsers),
+            _ if matches!(seed % 40, 7 | 23) => Some(Opening::LaggingUsers),
             _ => None,
         }
     }
