@@ -100,7 +100,7 @@ fn choose(dir: &Path, name: &Path, log: Files) -> Result<Files, Error> {
     if !dump.is_file() {
         return Ok(log);
     }
-    let (dump_word, log_word) = (quorate_settings::shell_word(&dump), quorate_settings::shell_word(&name));
+    let (dump_word, log_word) = (quorate_settings::shell_word(&dump), quorate_settings::shell_word(name));
     let (shown, name) = (dump.display(), name.display());
     match newest(&dump, &log.parts) {
         Newest::Log => Ok(log),
