@@ -64,7 +64,7 @@ impl NodeBuilder {
     }
 
     /// Sets the shared secret that the nodes use to authenticate each other. It has at least 16 bytes. A node needs a secret
-    /// or peer TLS unless its peer port is on loopback, on Linux. Its peers must then run as the same user, or as root.
+    /// or peer TLS unless its peer port is on loopback, on Linux. Its peers must then run as the same user.
     pub fn secret(mut self, secret: impl Into<Vec<u8>>) -> NodeBuilder {
         self.options.secret = Some(secret.into());
         self

@@ -44,6 +44,8 @@ pub(crate) struct OutageState {
     unready_since: Mutex<Option<Instant>>,
     /// When the last enforcement began.
     enforced: Mutex<Option<Instant>>,
+    /// When a wait for current users last timed out.
+    pub(crate) catch_up_timed_out: Mutex<Option<Instant>>,
     /// How long a request waits before it is rejected.
     pub(crate) backoff: Mutex<Duration>,
 }

@@ -124,12 +124,16 @@ impl Backend for Node {
     }
 
     async fn catch_up(&self, mode: ReadMode, caller: Caller) -> bool {
-        let has_waited = match self.context().outage.unready_time() {
-            // A node with a full disk is not ready either, but it has a read index.
-            time if !time.is_zero() && !self.has_leader() => time,
-            _ => Duration::ZERO,
+        let outage = &self.context().outage;
+        let Some(replication) = self.inner.replication.get().filter(|_| !self.admission().is_unsettled())
+        else {
+            return false;
         };
-        if has_waited >= CATCH_UP_TIMEOUT || self.admission().is_unsettled() {
+        // A silence alone proves nothing: the node may just have been paused.
+        let has_waited = outage.catch_up_timed_out.lock().map(|at| at.elapsed());
+        let is_still_silent = has_waited
+            .is_some_and(|since| replication.leader_silence().is_none_or(|silence| silence > since));
+        if is_still_silent || outage.unready_time() >= CATCH_UP_TIMEOUT && !replication.has_quorum() {
             return false;
         }
         let held_up = async {
@@ -140,7 +144,12 @@ impl Backend for Node {
         tokio::select! {
             biased;
             confirmed = self.confirm_read(mode, caller) => confirmed.is_ok(),
-            _ = tokio::time::timeout(CATCH_UP_TIMEOUT - has_waited, held_up) => false,
+            waited = tokio::time::timeout(CATCH_UP_TIMEOUT, held_up) => {
+                if waited.is_err() {
+                    *outage.catch_up_timed_out.lock() = Some(tokio::time::Instant::now());
+                }
+                false
+            }
         }
     }
 

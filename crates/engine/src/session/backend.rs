@@ -81,8 +81,8 @@ pub trait Backend: Send + Sync + 'static {
         reads: &[Slot],
     ) -> impl Future<Output = Result<Millis, Failure>> + Send;
 
-    /// Like [`Backend::confirm_read`], but gives up within a second, and at once on a node that has lacked a quorum for
-    /// longer or runs a long command. Returns whether the context's users and settings have caught up.
+    /// Like [`Backend::confirm_read`], but gives up after a second. It does so at once on a node that has waited that
+    /// long for a quorum already, or runs a long command. Returns whether the context's users and settings have caught up.
     fn catch_up(&self, mode: ReadMode, caller: Caller) -> impl Future<Output = bool> + Send;
 
     /// Runs `read` on the state, if reads that were received by `arrival` need no wait at all. Returns its result, the number

@@ -82,7 +82,7 @@ pub(crate) enum HelloError {
     #[error("this cluster requires a shared secret; set secret-file")]
     SecretRequired,
     #[error(
-        "without a shared secret, a peer must run on the same host, as the same user or as root; set the same \
+        "without a shared secret, all nodes must run on one host as the same user; set the same \
          secret-file on all nodes"
     )]
     OtherUser,
