@@ -1,6 +1,6 @@
 //! The library's locks. They are replicated state outside the keyspace, so no command, flush or eviction can reach them.
 //!
-//! Below [`State::LOCK_TABLE`] they are in a [hash](hash) instead.
+//! Below [`State::LOCK_TABLE`] they are in a [hash] instead.
 //!
 //! Invariants: only its holder or its TTL ends a lock. Each token is greater than all earlier ones. Each acquisition changes
 //! the version of the lock's [`guard_key`].

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_commands::{Command, User};
+use quorate_commands::{Command, Flag, User};
 use quorate_resp::Value;
 
 use super::server::Version;
@@ -39,9 +39,10 @@ impl Disabled {
         Ok(Some(disabled))
     }
 
-    /// Adds a command, if Quorate has it.
+    /// Adds a command, if Quorate has it and ACLs apply to it. They do not to `QUIT`, which Redis 6 does not list.
     pub(super) fn insert(&mut self, name: &[u8]) {
-        self.0.extend(quorate_commands::lookup(name).map(|command| command.name));
+        let command = quorate_commands::lookup(name).filter(|command| !command.flags.has(Flag::NoAuth));
+        self.0.extend(command.map(|command| command.name));
     }
 
     /// Returns the names for a message, unless there are none.

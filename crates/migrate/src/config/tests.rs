@@ -270,7 +270,7 @@ fn a_command_that_a_running_source_has_disabled_stays_denied() {
             "PING" => "+OK\r\n".into(),
             "ACL LIST" => format!("*1\r\n{}", bulk("user app on nopass ~a +@all (~b +@all)")),
             _ if request.starts_with("COMMAND INFO ") && shows_commands => {
-                command_rows(request, &["del", "hgetex"])
+                command_rows(request, &["del", "hgetex", "quit"])
             }
             _ => "-ERR unknown command\r\n".into(),
         });
@@ -280,7 +280,7 @@ fn a_command_that_a_running_source_has_disabled_stays_denied() {
     let app = &config.users[&b"app"[..]];
     assert!(!may_run(app, "DEL a") && !may_run(app, "DEL b"));
     assert!(may_run(app, "GET b") && may_run(app, "HGETEX a FIELDS 1 f"), "it is newer than the source");
-    assert!(messages(&config.events).contains("renamed DEL,"));
+    assert!(messages(&config.events).contains("renamed DEL, so"));
     assert!(matches!(read(false), Err(Error::Incompatible(why)) if why.contains("COMMAND INFO")));
 }
 
